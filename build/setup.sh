@@ -31,7 +31,7 @@ mkdir -p .cache
 packages_debian() {
     list="python3 python3-venv python3-dev gcc pkg-config rpm libvirt-dev libvirt-daemon-system libvirt-clients
           qemu-system-x86 qemu-utils ovmf iproute2 nftables iputils-ping util-linux kmod genisoimage e2fsprogs cpio
-          binutils patchelf ccache debootstrap openssh-client openssh-server sudo chromium curl jq pebble
+          binutils patchelf ccache debootstrap openssh-client openssh-server sudo chromium-headless-shell curl jq pebble
           dnf createrepo-c firewalld shellcheck drbd-utils lvm2 thin-provisioning-tools"
     command -v npm >/dev/null || list="$list nodejs npm"
     missing=
@@ -82,8 +82,9 @@ almalinux) packages_almalinux ;;
 *) say "$ID is not known here; written for Debian 12 and AlmaLinux 10"; exit 1 ;;
 esac
 
+# The distribution's Python comes first: it is a third faster than one compiled with default options, as by pyenv.
 python=
-for name in python3.11 python3.12 python3; do
+for name in /usr/bin/python3 python3.11 python3.12 python3; do
     if "$name" -c 'import sys; raise SystemExit(not (3, 11) <= sys.version_info[:2] < (3, 13))' 2>/dev/null; then
         python=$name
         break
@@ -92,7 +93,7 @@ done
 [ -n "$python" ] || { say "needs Python 3.11 or 3.12"; exit 1; }
 
 if [ "$venv" = .venv ]; then
-    lock=$(sha256sum requirements/dev.txt | cut -d' ' -f1)
+    lock="$python $(sha256sum requirements/dev.txt | cut -d' ' -f1)"
     if [ "$(cat "$venv/.lock" 2>/dev/null)" != "$lock" ]; then
         say "virtual environment $venv from requirements/dev.txt"
         rm -rf "$venv"

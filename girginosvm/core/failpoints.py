@@ -17,10 +17,9 @@ from __future__ import annotations
 import os
 import signal
 from collections.abc import Callable
-from typing import Final
 
 _hit_counts: dict[str, int] = {}
-_process = "?"
+_reach: Callable[[str], None] | None = None
 
 
 def _triggered_once(one_shot_file: str, point: str) -> bool:
@@ -35,11 +34,11 @@ def _triggered_once(one_shot_file: str, point: str) -> bool:
     return True
 
 
-def _make_failpoint(log_file: str, kill: str, one_shot_file: str) -> Callable[[str], None]:
+def _make_failpoint(process: str, log_file: str, kill: str, one_shot_file: str) -> Callable[[str], None]:
     kill_at, _, hit = kill.partition("#")
 
     def reach(name: str) -> None:
-        point = f"{_process}/{name}"
+        point = f"{process}/{name}"
         _hit_counts[point] = _hit_counts.get(point, 0) + 1
         if log_file:
             with open(log_file, "a", encoding="utf-8") as out:
@@ -51,17 +50,14 @@ def _make_failpoint(log_file: str, kill: str, one_shot_file: str) -> Callable[[s
     return reach
 
 
-def _disabled(name: str) -> None:
-    """Do nothing: the failpoint outside of tests."""
+def failpoint(name: str) -> None:
+    """Mark a step at which a test can crash this process."""
+    if _reach is not None:
+        _reach(name)
 
 
-_LOG: Final = os.environ.get("GIRGINOSVM_POINTS_LOG", "")
-_KILL: Final = os.environ.get("GIRGINOSVM_POINTS_KILL", "")
-_ONE_SHOT_FILE: Final = os.environ.get("GIRGINOSVM_POINTS_FUSE", "")
-failpoint: Final = _make_failpoint(_LOG, _KILL, _ONE_SHOT_FILE) if _LOG or _KILL or _ONE_SHOT_FILE else _disabled
-
-
-def set_process_name(name: str) -> None:
-    """Set the name of this process (``raft``, ``agent``), the first part of the names of its failpoints."""
-    global _process  # noqa: PLW0603 - one process has one name
-    _process = name
+def enable_failpoints(process: str) -> None:
+    """Read the variables. ``process`` (``raft``, ``agent``) is the first part of the names of the failpoints."""
+    global _reach  # noqa: PLW0603 - set once for each process
+    variables = [os.environ.get(f"GIRGINOSVM_POINTS_{name}", "") for name in ("LOG", "KILL", "FUSE")]
+    _reach = _make_failpoint(process, *variables) if any(variables) else None

@@ -200,7 +200,7 @@ def test_first_start_survives_kill_at_failpoint(point: str, tmp_path: Path) -> N
 CREATE_VOLUME = """
 import asyncio, sys
 from girginosvm.core.host_types import VolumeSpec
-from girginosvm.core.failpoints import set_process_name
+from girginosvm.core.failpoints import enable_failpoints
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 
 async def create_volume():
@@ -208,7 +208,7 @@ async def create_volume():
     await volumes.remove_leftovers(sys.argv[1])
     await volumes.ensure(VolumeSpec(path=sys.argv[1] + "/a.qcow2", format="qcow2", size_bytes=1 << 26))
 
-set_process_name("agent")
+enable_failpoints("agent")
 asyncio.run(create_volume())
 """
 

@@ -12,6 +12,7 @@ import pytest
 from aiohttp import web
 
 from tests.support import fake_daemon
+from tests.support.lab.prerequisites import BROWSER
 
 # An element that each page has once it is drawn.
 READY = "tr[data-id], .verdict, .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log"
@@ -109,7 +110,7 @@ def chromium() -> Iterator[Any]:
 
     expect.set_options(timeout=30_000)  # the same as for each page
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=ARGUMENTS)
+        browser = playwright.chromium.launch(executable_path=BROWSER, args=ARGUMENTS)
         yield browser
         browser.close()
 

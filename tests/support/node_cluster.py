@@ -83,8 +83,9 @@ def join(node: Node, center: Node, name: str, **options: Any) -> Any:
 
 def start_voters(start_node: StartNode, count: int) -> dict[str, Node]:
     """Start a cluster of voting nodes: n1, n2, ..."""
-    nodes = {name: start_node(name).ready() for name in (f"n{number}" for number in range(1, count + 1))}
+    nodes = {name: start_node(name) for name in (f"n{number}" for number in range(1, count + 1))}
     for name, node in nodes.items():
+        node.ready()
         if name != "n1":
             join(node, nodes["n1"], name)
     for node in nodes.values():

@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from tests.support.fork_server import ForkedDaemon
 from tests.support.polling import poll_interval_s
 from tests.support.ports import free_port
 
@@ -143,7 +144,7 @@ class Node(LocalApi):
         self.module = module  # the release that a process runs from its next start on
         self.port = free_port()
         self._environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": "1", "PYTHONPATH": str(REPO), **environment}
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._processes: dict[str, subprocess.Popen[bytes] | ForkedDaemon] = {}
         self._stopping = False
         self.killed: list[str] = []
         self.unexpected_exits: list[str] = []  # all exits except by SIGKILL
@@ -160,15 +161,20 @@ class Node(LocalApi):
     def __exit__(self, *_: object) -> None:
         self.stop()
 
-    def _supervise(self, name: str) -> None:
+    def _start(self, name: str) -> subprocess.Popen[bytes] | ForkedDaemon:
         options = ["--fake-host", "--port", str(self.port)] if name == "agent" else []
+        arguments = [name, "--root", str(self.root), *options]
+        # Benchmarks measure processes that have started as they do for users.
+        if "pytest" in sys.modules and self.module == "girginosvm" and not self._compiled and not self._prefix:
+            return ForkedDaemon(arguments, self._environment, self.root / "log")
+        program = [str(self._compiled)] if self._compiled else [sys.executable, "-m", self.module]
+        command = [*self._prefix, *program, *arguments, "--child-of", str(os.getpid())]
+        with open(self.root / "log", "ab") as log:
+            return subprocess.Popen(command, cwd=REPO, env=self._environment, stderr=log)
+
+    def _supervise(self, name: str) -> None:
         while not self._stopping:
-            program = [str(self._compiled)] if self._compiled else [sys.executable, "-m", self.module]
-            command = [*self._prefix, *program, name, "--root", str(self.root), *options]
-            with open(self.root / "log", "ab") as log:
-                process = subprocess.Popen(
-                    [*command, "--child-of", str(os.getpid())], cwd=REPO, env=self._environment, stderr=log
-                )
+            process = self._start(name)
             self._processes[name] = process
             if self._stopping:  # ``stop`` was called before it could see this process
                 process.terminate()

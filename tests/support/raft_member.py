@@ -119,7 +119,7 @@ async def serve_until_stopped(cluster: ClusterNode, socket: Path, name: str, log
 
 def main() -> None:
     """Run the member that the command line describes."""
-    failpoints.set_process_name(sys.argv[2])
+    failpoints.enable_failpoints(sys.argv[2])
     asyncio.run(run(Path(sys.argv[1]), sys.argv[2], json.loads(sys.argv[3]), json.loads(sys.argv[4])))
 
 

@@ -53,7 +53,7 @@ def main(argv: list[str]) -> int:
         if arguments.dev:
             _check_port(config)
             return asyncio.run(_supervise(arguments, config, log))
-        failpoints.set_process_name("agent")
+        failpoints.enable_failpoints("agent")
         raise_open_file_limit()
         acquire_agent_lock(config.runtime_path("agent.lock"))
         while True:

@@ -53,7 +53,7 @@ def main(argv: list[str]) -> int:
     os.umask(0o022)
     if arguments.parent:
         child_process.exit_with_parent(arguments.parent)
-    failpoints.set_process_name("raft")
+    failpoints.enable_failpoints("raft")
     raise_open_file_limit()
     log = Logger().bind(process="raft")
     root = resolve_root(arguments.root, os.environ)

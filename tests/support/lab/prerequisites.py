@@ -6,10 +6,12 @@ import os
 import shutil
 import sys
 
+# Chromium without windows and profiles opens a page far sooner.
+BROWSER = shutil.which("chromium-headless-shell") or shutil.which("chromium") or "chromium-headless-shell"
 INSTALLER = ("dnf", "createrepo_c", "firewalld", "shellcheck")
 PROGRAMS = {
     "unit": ("curl", "jq", "pebble"),
-    "host": ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", "chromium", "rpmbuild", *INSTALLER),
+    "host": ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", BROWSER, "rpmbuild", *INSTALLER),
     "lab": (
         *("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", "nsenter", "unshare", "ping"),
         *("apt-get", "dpkg-deb", "cpio", "mke2fs", "debootstrap", "objcopy", "depmod", "ssh"),

@@ -22,7 +22,7 @@ def test_service_without_root_option_uses_the_variable(
     monkeypatch.setattr(settings, "load", exit_with_root)
     # These would change the process of the tests.
     monkeypatch.setattr(os, "umask", lambda mask: mask)
-    monkeypatch.setattr(failpoints, "set_process_name", lambda name: None)
+    monkeypatch.setattr(failpoints, "enable_failpoints", lambda name: None)
     monkeypatch.setattr(service, "raise_open_file_limit", lambda: None)
     monkeypatch.setenv("GIRGINOSVM_ROOT", str(tmp_path))
     with pytest.raises(SystemExit) as caught:

@@ -10,7 +10,7 @@ from girginosvm.hypervisor.failpoints import failpoint_names
 
 _PROGRAM = """
 import asyncio
-from girginosvm.core.failpoints import set_process_name
+from girginosvm.core.failpoints import enable_failpoints
 from girginosvm.hypervisor.failpoints import with_failpoints
 
 class Port:
@@ -18,7 +18,7 @@ class Port:
     async def ensure(self, path, *, deep=False): return f"{path} {deep}"
     def events(self): return "not awaited"
 
-set_process_name("agent")
+enable_failpoints("agent")
 port = with_failpoints(Port(), "volumes")
 print(asyncio.run(port.ensure("/a", deep=True)), asyncio.run(port.ensure("/b")), port.events(), port.name)
 """

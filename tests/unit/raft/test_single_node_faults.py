@@ -181,7 +181,7 @@ from girginosvm.raft.log.disk import DirectoryDisk
 from girginosvm.raft.log.journal import Journal
 
 async def main():
-    failpoints.set_process_name("raft")
+    failpoints.enable_failpoints("raft")
     journal = Journal(DirectoryDisk(Path(sys.argv[1])), segment_bytes=8192)
     node = SingleNode(journal, RecordingStateMachine(), FakeClock(), LOG, node="n1")
     await node.start()

@@ -225,7 +225,7 @@ from girginosvm.core import failpoints
 from girginosvm.core.logger import Logger
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.support import sample_feature
-failpoints.set_process_name("raft")
+failpoints.enable_failpoints("raft")
 machine = SqliteStateMachine(Path(sys.argv[1]), sample_feature.REGISTRY, Logger(), incarnation="harness")
 machine.install(Path(sys.argv[2]))
 failpoints.failpoint("end")

@@ -76,7 +76,7 @@ demo-back: ## start in the demo what demo-kill killed
 demo-down: ## end the demo and delete all that it made
 	@$(PY) -m tests.support.lab.demo down
 
-demo-failover: setup ## switch off a host with DRBD, and see its VM continue on another one (up to 10 minutes)
+demo-failover: setup ## switch off a host with DRBD, and see its VM continue on another one (2 minutes)
 	@$(PY) -u -m tests.support.lab.demo_failover
 
 golden: setup ## write the golden files; look at the difference before you commit it

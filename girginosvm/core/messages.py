@@ -43,7 +43,7 @@ MESSAGES: Final = {
     "step.stop-asked": "shutdown request sent to the guest",
     "step.stops": "waiting for the guest to shut down",
     "step.paused": "waiting: libvirt has paused the VM ({why})",
-    "step.full-again": "the VM was paused again because a disk is full; it is resumed shortly",
+    "step.full-again": "the VM was paused again because a disk is full or has failed; it is resumed shortly",
     "step.unreadable": "cannot read the VM's state from libvirt: {why}",
     "step.node-away": "waiting: node {node} is unreachable",
     "step.image-mirror": "downloading image {image} from its mirror",
@@ -70,6 +70,7 @@ MESSAGES: Final = {
     "ha.few-nodes": "fewer than three nodes are online and can vote; a witness counts",
     "ha.no-lease": "{node} has no lease from {standby} yet; if this lasts, check the service girginosvm-guard and UDP "
     "port 1995 on both",
+    "ha.problem": "{node} cannot protect the VM: {why}",
     "ha.memory": "{standby} lacks {size} of memory for the VM",
     "ha.address": "another VM on {standby} has the same address",
     "ha.flapping": "the VM is on hold after {count} failovers within an hour",

@@ -67,3 +67,11 @@ def parse_proc_net_tcp(table: str) -> set[int]:
     """Return the listening ports in the text of ``/proc/net/tcp``."""
     rows = (line.split() for line in table.splitlines()[1:])
     return {int(row[1].rpartition(":")[2], 16) for row in rows if len(row) > 3 and row[3] == _LISTEN}
+
+
+def system_uuid() -> str:
+    """Return the UUID in this host's firmware (SMBIOS), or an empty string."""
+    try:
+        return Path("/sys/class/dmi/id/product_uuid").read_text(encoding="ascii").strip().lower()
+    except OSError:
+        return ""

@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import re
 import uuid
-from contextlib import closing
 
 from girginosvm.core.host_types import ReplicaSpec
 from girginosvm.core.units import MIB
@@ -29,7 +28,8 @@ resource plain {{
 
 
 def measure() -> None:
-    with KernelHosts(2) as machines, closing(DrbdReplicaHosts(machines)) as hosts:
+    with KernelHosts(2) as machines:
+        hosts = DrbdReplicaHosts(machines)
         first, second = machines.hosts
         minor = asyncio.run(_create_replicated_disk(hosts)).disks[0].minor
         local = _create_loop_device(first, "local")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import secrets
 import subprocess
@@ -11,18 +10,7 @@ from typing import Any
 
 import pytest
 
-_CLONE_NEWNET = 0x40000000
-
-
-def enter_namespace(path: str) -> None:
-    """Move this thread, and the threads that it starts later, into the network namespace at ``path``."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        if libc.setns(descriptor, _CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), f"setns {path}")
-    finally:
-        os.close(descriptor)
+from tests.support.lab.namespaces import enter_namespace
 
 
 @pytest.fixture

@@ -3,63 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import socket
-import sys
-from collections.abc import AsyncIterator, Callable
+import os
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
-import msgspec
-
-from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import ObservedReplica, ReplicaNode, ReplicaSpec
+from girginosvm.core.host_types import ReplicaNode, ReplicaSpec
 from girginosvm.hypervisor.drivers import Replicas
 from tests.drivers.replica_hosts import ReplicaHost, ReplicaHosts
-from tests.drivers.replica_service import Answer, Call
 from tests.support.lab.kernel_host import KernelHost, KernelHosts
+from tests.support.lab.remote_replicas import RemoteReplicas, start_service
 
-REPOSITORY = Path(__file__).parents[2]
 BLOCK = 4096
-# Enough for a resync of several seconds, since DRBD begins slowly.
 SLOW_SYNC_MIB = 6
-
-
-class RemoteReplicas:
-    """The driver in a virtual host (``replica_service.py``), with all methods of ``Replicas``."""
-
-    def __init__(self, path: Path) -> None:
-        self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.connect(str(path))
-        self._socket.settimeout(90)
-        self._lines = self._socket.makefile("rb")
-
-    def close(self) -> None:
-        self._lines.close()
-        self._socket.close()
-
-    def __getattr__(self, method: str) -> Callable[..., Any]:
-        async def call(*arguments: Any, **options: bool) -> Any:
-            return await asyncio.to_thread(self._call, Call(method, list(arguments), options))
-
-        return call
-
-    async def observe(self) -> tuple[ObservedReplica, ...]:
-        result = await asyncio.to_thread(self._call, Call("observe", [], {}))
-        return msgspec.convert(result, tuple[ObservedReplica, ...])
-
-    async def events(self) -> AsyncIterator[str]:
-        yield await asyncio.to_thread(self._call, Call("skip_events", [], {}))
-        while True:
-            event = await asyncio.to_thread(self._call, Call("next_event", [], {}))
-            if event is not None:
-                yield event
-
-    def _call(self, call: Call) -> Any:
-        self._socket.sendall(msgspec.json.encode(call) + b"\n")
-        answer = msgspec.json.decode(self._lines.readline(), type=Answer)
-        if answer.code:
-            raise HostError(answer.code, answer.detail)
-        return answer.result
 
 
 class DrbdReplicaHost(ReplicaHost):
@@ -70,16 +25,8 @@ class DrbdReplicaHost(ReplicaHost):
     def __init__(self, node: ReplicaNode, machine: KernelHost) -> None:
         super().__init__(node)
         self.machine = machine
-        self._start_service()
-
-    def _start_service(self) -> None:
-        service = f"cd {REPOSITORY} && exec {sys.executable} -m tests.drivers.replica_service"
-        self.machine.run("sh", "-c", f"({service} /dev/virtio-ports/service) >/run/service.log 2>&1 &")
-        self._remote = RemoteReplicas(self.machine.service_socket)
-        self.replicas = cast(Replicas, self._remote)
-
-    def close(self) -> None:
-        self._remote.close()
+        self.replicas = cast(Replicas, RemoteReplicas(machine.address, machine.switch.new_socket))
+        start_service(machine, machine.address)
 
     async def create_volume(self, path: str, size_bytes: int) -> None:
         self.machine.run("mkdir", "-p", str(Path(path).parent))
@@ -124,12 +71,11 @@ class DrbdReplicaHost(ReplicaHost):
     async def lose_power(self) -> None:
         """The power fails just after the volumes were extended, and before DRBD knows that."""
         self.machine.run("sh", "-c", "truncate -s +4M /srv/disks/*.raw && sync")
-        self._remote.close()
         self.machine.power_off()
 
     async def start(self) -> None:
         await asyncio.to_thread(self.machine.start)
-        self._start_service()
+        start_service(self.machine, self.machine.address)
 
 
 class DrbdReplicaHosts(ReplicaHosts):
@@ -145,11 +91,6 @@ class DrbdReplicaHosts(ReplicaHosts):
             for number, machine in enumerate(machines.hosts)
         )
 
-    def close(self) -> None:
-        """Close the connections to the drivers."""
-        for host in (self.first, self.second):
-            host.close()
-
     def cut(self, spec: ReplicaSpec) -> None:
         self._switch.cut_replication("h2")
 
@@ -157,7 +98,11 @@ class DrbdReplicaHosts(ReplicaHosts):
         self._switch.restore_replication("h2")
 
     def slow_sync(self, spec: ReplicaSpec, *, slow: bool) -> None:
-        """Write data that a resync has to copy. Its end needs no help."""
+        """Write data that a resync has to copy, and limit its rate."""
+        for host in (self.first, self.second):
+            command = "peer-device-options" if os.environ.get("DRBDLAB_MODULES") else "disk-options"
+            rate = f"--c-max-rate={'250k' if slow else '100M'}"
+            host.machine.run("drbdadm", "-c", f"/run/girginosvm/drbd/{spec.vm}.conf", command, rate, spec.vm)
         if slow:
             device = f"/dev/drbd{spec.disks[0].minor}"
             data = ("if=/dev/urandom", "bs=1M", f"count={SLOW_SYNC_MIB}", "seek=1", "oflag=direct", "conv=nocreat")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import select
 import socket
 import subprocess
-import threading
 from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
@@ -15,7 +14,7 @@ from girginosvm.core.host_types import AntiSpoofRule, BridgeSpec, ManagementEndp
 from girginosvm.hypervisor.net.anti_spoofing import NftAntiSpoofing
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.process import run_checked
-from tests.drivers.conftest import enter_namespace
+from tests.support.lab.namespaces import call_in_namespace
 
 pytestmark = pytest.mark.host
 
@@ -61,16 +60,7 @@ class GuestNetwork:
 
     def run_in(self, name: str, make: Callable[[], T]) -> T:
         """Call ``make`` in the namespace ``name`` and return its result. A socket stays in that namespace."""
-        results: list[T] = []
-
-        def run() -> None:
-            enter_namespace(f"/run/netns/{name}")
-            results.append(make())
-
-        thread = threading.Thread(target=run)
-        thread.start()
-        thread.join()
-        return results[0]
+        return call_in_namespace(f"/run/netns/{name}", make)
 
     def socket(self, family: int, kind: int, address: tuple[str, int] | None = None) -> socket.socket:
         """Create a socket in this thread's namespace; it is closed after the test."""

@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import uuid
 from collections.abc import AsyncIterator, Iterator
-from contextlib import aclosing, asynccontextmanager, closing
+from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 
 import msgspec
@@ -24,8 +24,8 @@ from tests.support.lab.kernel_host import KernelHosts
 def hosts(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ReplicaHosts]:
     """Two hosts for all tests."""
     if request.param == "drbd":
-        with KernelHosts(2) as machines, closing(DrbdReplicaHosts(machines)) as drbd_hosts:
-            yield drbd_hosts
+        with KernelHosts(2) as machines:
+            yield DrbdReplicaHosts(machines)
         return
     with pytest.MonkeyPatch.context() as patch:
         directory: Path = tmp_path_factory.mktemp("replicas")

@@ -1048,6 +1048,7 @@ export default {
   "checked.libvirt": "libvirt",
   "checked.selinux": "SELinux",
   "checked.machines": "VMs",
+  "checked.failover": "Failover",
   "checked.replication": "Replicated disks",
   "checked.pool": "Storage pools",
   "checked.network": "Networks",

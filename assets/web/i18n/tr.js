@@ -1048,6 +1048,7 @@ export default {
   "checked.libvirt": "libvirt",
   "checked.selinux": "SELinux",
   "checked.machines": "Sanal makineler",
+  "checked.failover": "Yük devretme",
   "checked.replication": "Kopyalanan diskler",
   "checked.pool": "Depolama havuzları",
   "checked.network": "Ağlar",

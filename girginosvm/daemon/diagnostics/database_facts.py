@@ -14,6 +14,8 @@ from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import facts
+from girginosvm.features.ha.policy import load_policy
+from girginosvm.features.ha.queries import all_protections
 from girginosvm.features.image import service as images
 from girginosvm.features.membership import service as members
 from girginosvm.features.network import service as networks
@@ -21,6 +23,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
+from girginosvm.hypervisor import host_stats
 from girginosvm.state.reader import Reader
 
 _OLD_TOKEN_MS: Final = 180 * 86_400_000
@@ -33,6 +36,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     pools: tuple[facts.PoolReport, ...] = ()
     pool_directories: tuple[str, ...] = ()
     replication: facts.Replication | None = None
+    failover: facts.Failover | None = None
     failed_networks: tuple[facts.Network, ...] | None = None
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()
@@ -61,6 +65,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             ),
             pool_directories=storage.pool_directories(reader, node),
             replication=_replication_facts(reader, node),
+            failover=failover_facts(reader, host_stats.system_uuid()),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             image_count=None if config.witness else len(files),
             missing_images=tuple(name for name, file in files if not context.image_path(file).exists()),
@@ -97,6 +102,20 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:
     copies = replicas.names_of_vms_with_copy(reader, node) if reader.level > 1 else ()
     return facts.Replication(len(copies), replicas.names_of_separated_vms(reader, node)) if copies else None
+
+
+def failover_facts(reader: Reader, system_uuid: str) -> facts.Failover | None:
+    """``system_uuid`` is that of this host. libvirt gives a guest the one of its domain."""
+    vms = [vm for vm in all_protections(reader) if vm.state not in ("stopped", "paused")]
+    if not vms:
+        return None
+    host = reader.one(
+        "SELECT node FROM vm WHERE id = ?1 UNION SELECT node FROM vm_foreign WHERE id = ?1 ORDER BY node",
+        (system_uuid,),
+    )
+    unprotected = tuple(vm.vm for vm in vms if vm.state != "protected")
+    hosted_by = nodes.node_name(reader, host["node"]) if host else ""
+    return facts.Failover(load_policy(reader).armed, len(vms) - len(unprotected), unprotected, hosted_by)
 
 
 def center_certificate_facts(reader: Reader, now_ms: int) -> facts.CenterCertificate | None:

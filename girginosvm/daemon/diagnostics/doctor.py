@@ -147,6 +147,7 @@ class Doctor:
             ports=self._check_ports(status, tables.center_bind),
             pools=tables.pools,
             replication=await self._check_replication(tables.replication),
+            failover=tables.failover,
             failed_networks=tables.failed_networks,
             image_count=tables.image_count,
             missing_images=tables.missing_images,

@@ -26,6 +26,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_orphan_domains,
     node.check_pools,
     node.check_replication,
+    cluster.check_failover,
     node.check_networks,
     node.check_images,
     node.check_ports,

@@ -135,6 +135,22 @@ def check_nodes(facts: Facts) -> list[Check]:
     return [] if facts.unreachable_nodes is None else [check_result("nodes", "ok", "nodes.ok")]
 
 
+def check_failover(facts: Facts) -> list[Check]:
+    """VMs with replicated disks would be taken over, and this node would not fail together with another one."""
+    state = facts.failover
+    if state is None:
+        return []
+    results = []
+    if state.hosted_by:
+        results.append(check_result("failover", "fail", "failover.nested", "failover.nested", node=state.hosted_by))
+    if not state.armed:
+        results.append(check_result("failover", "warn", "failover.off", "failover.off"))
+    elif state.unprotected:
+        names = ", ".join(state.unprotected)
+        results.append(check_result("failover", "warn", "failover.unprotected", "failover", names=names))
+    return results or [check_result("failover", "ok", "failover.ok", count=state.protected)]
+
+
 def check_releases(facts: Facts) -> list[Check]:
     """Every node runs the same release. Not checked on a removed node: its rows are out of date."""
     releases = facts.releases

@@ -147,6 +147,15 @@ class Replication(msgspec.Struct, frozen=True):
     next_boot_problem: str = ""  # what the kernel of the next boot lacks
 
 
+class Failover(msgspec.Struct, frozen=True):
+    """The running VMs with replicated disks. ``hosted_by``: the node on which this node is itself a VM."""
+
+    armed: bool
+    protected: int
+    unprotected: tuple[str, ...]
+    hosted_by: str = ""
+
+
 class OrphanDomain(msgspec.Struct, frozen=True):
     """A libvirt domain of the cluster on a host where it should not be."""
 
@@ -180,6 +189,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     orphan_domains: tuple[OrphanDomain, ...] | None = None  # the running ones first
     pools: tuple[PoolReport, ...] = ()
     replication: Replication | None = None  # None: this node has no replicated disks
+    failover: Failover | None = None  # None: the cluster has no replicated disks
     failed_networks: tuple[Network, ...] | None = None
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()  # without their file on this node

@@ -11,7 +11,7 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import FieldError, Invalid, NotFound
 from girginosvm.core.fields import field
-from girginosvm.core.messages import Message
+from girginosvm.core.messages import Message, message
 from girginosvm.core.units import parse_duration_s
 from girginosvm.features.ha import responses
 from girginosvm.features.ha.decision import FailoverFacts, decide, obstacles
@@ -52,13 +52,25 @@ def _time(at_ms: int) -> str:
     return rfc3339(at_ms) if at_ms else ""
 
 
+def _with_cause(reader: Reader, row: Row, reason: Message) -> Message:
+    """A VM without protection usually lacks its lease, unless its node has reported something else."""
+    sql = "SELECT problem FROM replica_found WHERE vm = ? AND node = ? AND problem <> ''"
+    report = reader.one(sql, (row["id"], row["node"])) if reason.code == "ha.no-lease" else None
+    return message("ha.problem", node=row["node_name"], why=report["problem"]) if report else reason
+
+
+def all_protections(reader: Reader) -> list[responses.Protection]:
+    """The protection of each VM with replicated disks."""
+    return _protections(reader, reader.all(_REPLICATED + " ORDER BY vm.id")) if reader.level >= 2 else []
+
+
 def _protections(reader: Reader, rows: list[Row]) -> list[responses.Protection]:
     policy, now_ms = load_policy(reader), reader.log_time_ms
     taken_first = cache(partial(memory_taken_first, reader))
     items = []
     for row in rows:
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row["node"], row["standby"]).get(row["id"], 0))
-        reasons = obstacles(facts, policy)
+        reasons = [_with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
         states = {"paused": facts.paused, "held": facts.held, "stopped": not facts.running, "unprotected": reasons}
         items.append(
             responses.Protection(
@@ -238,7 +250,7 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
         if reader.level < 2:
             return responses.HaSummary(window_s=window_s, **msgspec.structs.asdict(Policy()))
         switch = reader.all("SELECT * FROM ha_policy WHERE id = 1")[0]
-        states = Counter(item.state for item in _protections(reader, reader.all(_REPLICATED + " ORDER BY vm.id")))
+        states = Counter(item.state for item in all_protections(reader))
         rows = reader.all(
             "SELECT vm, action, running_at_ms - contact_at_ms AS outage_ms FROM ha_decision "
             "WHERE action IN ('hold', 'failover') AND at_ms > ? AND facts ->> 'running' ORDER BY number",

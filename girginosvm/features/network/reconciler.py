@@ -38,7 +38,7 @@ class NetworkReconciler:
     """VMs wait for their anti-spoofing filter before they start, so that no packet passes without it."""
 
     name = "network"
-    watched_tables = ("network", "vm", "vm_nic", "lease", "member", "vm_migration")
+    watched_tables = ("network", "vm", "vm_nic", "lease", "member", "vm_migration", "replica")
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -136,15 +136,20 @@ class NetworkReconciler:
 
     def _load_desired(self, reader: Reader) -> _DesiredState:
         # VMs that arrive are paused until they belong to this node, and need their filter from the first frame on.
-        arriving = "SELECT vm FROM vm_migration WHERE target = ?" if reader.level >= 2 else "SELECT '' WHERE ? = ''"
+        # A standby node has the filters ready, so that a failover does not wait for them.
+        arriving = (
+            "SELECT vm FROM vm_migration WHERE target = ?1 UNION SELECT vm FROM replica WHERE node = ?1"
+            if reader.level >= 2
+            else ""
+        )
         rules = tuple(
             AntiSpoofRule(row["tap"], row["mac"], (row["address"],) if row["address"] else ())
             for row in reader.all(
                 "SELECT vm_nic.* FROM vm_nic JOIN vm ON vm.id = vm_nic.vm "
                 # Interfaces of adopted VMs are filtered only if girginosvm has created them earlier.
-                f"WHERE (vm.node = ? OR vm.id IN ({arriving})) AND (vm.adopted = 0 OR vm_nic.network <> '') "
+                f"WHERE (vm.node = ?1 OR vm.id IN ({arriving})) AND (vm.adopted = 0 OR vm_nic.network <> '') "
                 "ORDER BY tap",
-                (self._context.node, self._context.node),
+                (self._context.node,),
             )
         )
         reported_problems = None

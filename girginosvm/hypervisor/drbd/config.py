@@ -20,6 +20,12 @@ _NET_OPTIONS: Final = """\
         after-sb-1pri disconnect;
         after-sb-2pri disconnect;
 """
+# A VM is unprotected during a resync. DRBD's defaults slow it to 250 KiB/s while the guest writes.
+_DISK_OPTIONS: Final = """\
+        resync-rate 20M;
+        c-fill-target 1M;
+        c-min-rate 20M;
+"""
 # DRBD suspends writes until a handler has fenced the other host. There is no handler: the agent resumes them.
 FENCING: Final = "resource-and-stonith"
 NO_FENCING: Final = "dont-care"
@@ -52,7 +58,7 @@ def resource_text(
     )
     names = {node.id: host_name if node.id == spec.node else node.id for node in spec.nodes}
     hosts = "".join(_host_section(node, names[node.id], volumes, spec.port, major) for node in spec.nodes)
-    options, net, mesh = "", _NET_OPTIONS.format(secret=spec.secret), ""
+    options, disk, net, mesh = "", _DISK_OPTIONS, _NET_OPTIONS.format(secret=spec.secret), ""
     if major >= 9:
         options = "    options {\n        auto-promote no;\n    }\n"
         net += "        rr-conflict retry-connect;\n"
@@ -61,8 +67,8 @@ def resource_text(
     if fencing and major >= 9:
         net += f"        fencing {FENCING};\n"
     elif fencing:
-        options = f"    disk {{\n        fencing {FENCING};\n    }}\n"
-    return f'resource "{spec.vm}" {{\n{options}    net {{\n{net}    }}\n{hosts}{mesh}}}\n'
+        disk += f"        fencing {FENCING};\n"
+    return f'resource "{spec.vm}" {{\n{options}    disk {{\n{disk}    }}\n    net {{\n{net}    }}\n{hosts}{mesh}}}\n'
 
 
 def _host_section(node: ReplicaNode, name: str, volumes: str, port: int, major: int) -> str:

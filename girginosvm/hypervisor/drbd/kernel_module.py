@@ -15,15 +15,32 @@ _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 _PACKAGES: Final = "dnf install drbd9x-utils kmod-drbd9x (from ELRepo)"
 _STATUS: Final = Path("/proc/drbd")
 _TRANSPORT: Final = Path("/sys/module/drbd_transport_tcp")
+# By minor version of DRBD 9. Earlier releases can call two copies equal that differ.
+_FIRST_SAFE_RELEASES: Final = {2: (9, 2, 19), 3: (9, 3, 3)}
+
+
+def _loaded_release() -> tuple[int, ...]:
+    try:
+        match = re.match(r"version: (\d+)\.(\d+)\.(\d+)", _STATUS.read_text(encoding="ascii"))
+    except OSError:
+        return (0, 0, 0)
+    return tuple(map(int, match.groups())) if match else (0, 0, 0)
 
 
 def loaded_version() -> int:
     """Return the major version of the loaded module: 8 or 9, or 0 when none is loaded."""
-    try:
-        match = re.match(r"version: (\d+)", _STATUS.read_text(encoding="ascii"))
-    except OSError:
-        return 0
-    return int(match[1]) if match else 0
+    return _loaded_release()[0]
+
+
+def require_safe_for_failover() -> None:
+    """Raise HostError ``replica-unsupported`` if a failover must not rely on what the loaded module reports."""
+    release = _loaded_release()
+    if (9,) <= release < _FIRST_SAFE_RELEASES.get(release[1], _FIRST_SAFE_RELEASES[2]):
+        raise HostError(
+            "replica-unsupported",
+            f"no automatic failover with DRBD {'.'.join(map(str, release))}, whose copies can differ unnoticed; "
+            "it needs 9.2.19 or 9.3.3. Run: dnf upgrade kmod-drbd9x, and restart the host",
+        )
 
 
 async def load() -> int:

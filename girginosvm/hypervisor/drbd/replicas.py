@@ -129,6 +129,8 @@ class DrbdReplicas:
         """See ``Replicas``. The resource file has the option too, so that ``drbdadm adjust`` keeps it."""
         spec, _ = await self._require(vm)
         version = kernel_module.loaded_version()
+        if enabled:
+            kernel_module.require_safe_for_failover()
         self._replace(vm, "fencing", b"")
         await self._write_config(spec, version, fencing=enabled)
         if version >= 9:

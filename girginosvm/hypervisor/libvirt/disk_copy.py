@@ -30,7 +30,7 @@ from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host_types import DiskCopySpec, DiskSpec, PowerState
 from girginosvm.core.units import MIB, format_size
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.domain_xml import disk_xml, parse_domain
+from girginosvm.hypervisor.libvirt.domain_xml import disk_xml, parse_domain, source_path
 from girginosvm.hypervisor.libvirt.managed_domains import (
     find_domain,
     metadata_of,
@@ -202,10 +202,8 @@ def _copies(domain: Any) -> dict[str, _Copy]:
     copies = {}
     for disk in ET.fromstring(domain.XMLDesc(0)).iterfind("devices/disk"):
         mirror, target = disk.find("mirror[@job='copy']"), disk.find("target")
-        source = None if mirror is None else mirror.find("source")
-        if mirror is not None and source is not None and target is not None:
-            path = source.get("file") or source.get("dev") or ""
-            copies[target.get("dev", "")] = _Copy(path, mirror.get("ready") == "yes")
+        if mirror is not None and target is not None:
+            copies[target.get("dev", "")] = _Copy(source_path(mirror), mirror.get("ready") == "yes")
     return copies
 
 

@@ -214,6 +214,8 @@ def set_disk_path(disk: ET.Element, path: str) -> None:
         source.attrib.pop("dev" if not is_device else "file", None)
         source.set("dev" if is_device else "file", path)
     for driver in disk.iterfind("driver"):
+        if path.startswith("/dev/drbd"):  # it fails only while no copy is usable; a guest would remount it read-only
+            driver.attrib.update(error_policy="stop", rerror_policy="stop")
         for name, value in (("cache", "none"), ("io", "native")):
             if is_device:
                 driver.set(name, value)
@@ -310,9 +312,14 @@ def _attribute(parent: ET.Element, tag: str, *keys: str) -> str:
     return next((value for key in keys if child is not None and (value := child.get(key))), "")
 
 
+def source_path(disk: ET.Element) -> str:
+    """Return the file, device or other volume that a disk, or its mirror, names."""
+    return _attribute(disk, "source", "file", "dev", "name", "volume")
+
+
 def _parse_disk(disk: ET.Element) -> DiskSpec:
     return DiskSpec(
-        path=_attribute(disk, "source", "file", "dev", "name", "volume"),
+        path=source_path(disk),
         format=_attribute(disk, "driver", "type") or "raw",
         target=_attribute(disk, "target", "dev"),
         bus=_attribute(disk, "target", "bus"),

@@ -31,6 +31,10 @@ _NODE_FAULTS = {
     "agent-hangs": lambda node: setattr(node, "agent_hangs", True),
     "guard-killed": lambda node: node.kill("guard"),
     "libvirt-dead": lambda node: setattr(node.state, "broken", ("domains.", "migrations.")),
+    # What one-way loss, a full disk below the log, a damaged log and an entry of a newer release mean for a node.
+    "proposals-lost": lambda node: _cut(f"{node.id} proposals")(node.cluster),
+    "log-stalled": lambda node: _cut(f"{node.id} log")(node.cluster),
+    "drbd-programs-fail": lambda node: setattr(node.state, "broken", ("replicas.",)),
     "clock-jumps": lambda node: setattr(node, "wall_offset_ms", 3_600_000),
 }
 FAULTS = {

@@ -121,6 +121,8 @@ class SimulatedNode:
 
     def catch_up(self):
         """Apply the entries that this node lacks."""
+        if self.cluster.is_cut(f"{self.id} log"):
+            return
         for entry in self.cluster.engine.log[self._database.applied_index() :]:
             self._controllers.notify(self._database.apply(entry).changed_tables or ("none",))
 
@@ -174,13 +176,13 @@ class SimulatedNode:
         return result
 
     async def _propose(self, command):
-        if not self.cluster.reaches_leader(self):
+        if not self.cluster.reaches_leader(self) or self.cluster.is_cut(f"{self.id} proposals"):
             await asyncio.sleep(1)
             raise NoQuorum("no-leader", "no contact with a leader")
         commit = self.cluster.submit(self, command)
         await asyncio.wait([commit], timeout=COMMIT_TIMEOUT_S)
         await self.take_time()
-        if not commit.done() or not self.cluster.reaches_leader(self):
+        if not commit.done() or not self.cluster.reaches_leader(self) or self.cluster.is_cut(f"{self.id} log"):
             raise OutcomeUnknown("outcome-unknown", "no answer from the leader")
         self.catch_up()
         if problem := commit.result():

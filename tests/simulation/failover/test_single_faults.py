@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.leases import ObservedLease
+from girginosvm.daemon.diagnostics.database_facts import failover_facts
 from girginosvm.features.cluster.commands import RecordRecovery
+from girginosvm.features.diagnostics.cluster_checks import check_failover
+from girginosvm.features.diagnostics.facts import Failover
 from girginosvm.features.ha import failover
 from girginosvm.features.ha.commands import PromoteReplica, RecoverReplicas
-from girginosvm.features.ha.policy_commands import DisarmHa, EndHold, PauseFailover, ResumeFailover, SetPriority
+from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold, PauseFailover, ResumeFailover, SetPriority
 from girginosvm.features.ha.queries import DrillFailover, ListDecisions, ListFlaps, SummarizeHa
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.replica.protection import ReportProtected
@@ -268,6 +273,32 @@ def test_recovery_of_cluster_starts_no_vm_and_lets_running_ones_continue(survivo
         await cluster.run_for(30)
         assert not SummarizeHa().fetch(cluster.engine.reader).armed
         assert (cluster.acknowledged[vm] > before) == (survivor == "first")
+
+    simulate(scenario)
+
+
+def test_guest_that_a_full_pool_has_paused_continues_on_its_node():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.first.domain(vm).update(power="paused", reason="ioerror")
+        await check_recovery(cluster, vm)
+        assert (cluster.answering(vm), cluster.reasons(vm)) == ([cluster.first], [])
+
+    simulate(scenario)
+
+
+def test_drill_and_doctor_name_a_node_that_cannot_protect_its_vm():
+    async def scenario(cluster):
+        vm, reader = await cluster.create_vm(), cluster.engine.reader
+        assert failover_facts(reader, "") == Failover(True, 1, ())
+        cluster.run(DisarmHa())
+        await cluster.run_for(2)
+        cluster.first.state.broken = ("replicas.set_fencing",)
+        cluster.run(ArmHa())
+        await cluster.run_for(10)
+        assert DrillFailover(vm=vm).fetch(reader).obstacles[0].endswith("replicas.set_fencing has failed")
+        results = check_failover(SimpleNamespace(failover=failover_facts(reader, system_uuid=vm)))
+        assert [result.code for result in results] == ["failover.nested", "failover.unprotected"]
 
     simulate(scenario)
 

@@ -62,7 +62,7 @@ class KernelHost(Startable):
         """Turn the host on, and do not wait until it is ready."""
         self._create_disks()
         kernel = kernel_directory()
-        for name in ("files.sock", "agent.sock", "service.sock"):
+        for name in ("files.sock", "agent.sock"):
             (self.state / name).unlink(missing_ok=True)
         (self.state / "files").mkdir(exist_ok=True)
         virtiofsd = next(path for path in VIRTIOFSD if os.access(path, os.X_OK))
@@ -114,11 +114,6 @@ class KernelHost(Startable):
         """The processes that the host consists of."""
         return [pid for process in self._processes for pid in _children(process)]
 
-    @property
-    def service_socket(self) -> Path:
-        """The other end of /dev/virtio-ports/service, for a program in the host that tests talk to."""
-        return self.state / "service.sock"
-
     def _create_disks(self) -> None:
         self.state.mkdir(parents=True, exist_ok=True)
         system = self.state / "system.raw"
@@ -150,7 +145,7 @@ class KernelHost(Startable):
             *("-serial", f"file:{self.state}/console.log"),
             *("-chardev", f"socket,id=files,path={self.state}/files.sock"),
             *("-device", "vhost-user-fs-pci,chardev=files,tag=host", "-device", "virtio-serial-pci"),
-            *(word for name in ("agent", "service") for word in self._port_options(name)),
+            *self._port_options("agent"),
             *(word for name in ("system", "data1", "data2") for word in self._disk_options(name)),
             *(word for tap in self.switch.connect_taps(self.name) for word in self._network_options(tap)),
         )

@@ -93,6 +93,11 @@ class LabHost(Startable):
         shutil.rmtree(self.state, ignore_errors=True)
 
     @property
+    def pid(self) -> int:
+        """Its process 1, as seen from outside; 0 while it is off."""
+        return self._namespaces.pid
+
+    @property
     def socket(self) -> Path:
         """libvirt's Unix socket, as seen from outside the host."""
         return self.state / "run/libvirt/libvirt-sock"

@@ -9,13 +9,14 @@ management links only: lost frames (nftables, for each direction), links that ar
 from __future__ import annotations
 
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 from itertools import product
 from pathlib import Path
 
-from tests.support.lab.namespaces import Namespaces, Startable, run_command, wait_until
+from tests.support.lab.namespaces import Namespaces, Startable, call_in_namespace, run_command, wait_until
 
 FRAME_DELAY = Path(__file__).with_name("frame_delay.py")
 
@@ -61,6 +62,10 @@ class Switch(Startable):
     def command_inside(self, *argv: str) -> list[str]:
         """The command line that runs ``argv`` on the switch."""
         return ["nsenter", "-t", str(self._namespaces.pid), "-n", "-p", "--", *argv]
+
+    def new_socket(self, *kind: int) -> socket.socket:
+        """A socket in the network namespace of the switch."""
+        return call_in_namespace(f"/proc/{self._namespaces.pid}/ns/net", lambda: socket.socket(*kind))
 
     def address(self, host: str) -> str:
         """The management address of a host."""

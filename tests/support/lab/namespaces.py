@@ -7,6 +7,7 @@ last process. Process 1 ends with the process that started it, also after SIGKIL
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
 import signal
 import subprocess
@@ -14,6 +15,7 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
@@ -23,6 +25,24 @@ from tests.support.polling import poll_interval_s
 INIT = Path(__file__).with_name("lab_init.py")
 
 T = TypeVar("T")
+_CLONE_NEWNET = 0x40000000
+
+
+def enter_namespace(path: str) -> None:
+    """Move this thread, and the threads that it starts later, into the network namespace at ``path``."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        if libc.setns(descriptor, _CLONE_NEWNET):
+            raise OSError(ctypes.get_errno(), f"setns {path}")
+    finally:
+        os.close(descriptor)
+
+
+def call_in_namespace(path: str, function: Callable[[], T]) -> T:
+    """Call a function in a network namespace. A socket that it creates stays there."""
+    with ThreadPoolExecutor(1, initializer=enter_namespace, initargs=(path,)) as thread:
+        return thread.submit(function).result()
 
 
 class LabError(Exception):

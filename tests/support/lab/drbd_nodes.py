@@ -1,0 +1,118 @@
+"""Two kinds of nodes with real DRBD, which this machine's kernel may lack.
+
+Without hardware virtualization, a host with another kernel is 30 times slower. ``EmulatedNode`` has everything in such
+a host. ``SplitNode`` has only DRBD and its driver there; girginosvm, libvirt and nftables run in namespaces.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+from tests.support.lab.kernel_host import KernelHost
+from tests.support.lab.kernel_network import ReplicationSwitch
+from tests.support.lab.lab_host import LabHost
+from tests.support.lab.lab_node import CHECKOUT, LabNode
+from tests.support.lab.remote_drbd_release import DRBD_ADDRESS, NUMBER_OFFSET
+from tests.support.lab.remote_replicas import start_service
+
+# QEMU runs as root, since these hosts have no cgroups and their devices no other owner.
+QEMU_CONF = 'user = "root"\ngroup = "root"\nsecurity_driver = "none"\ncgroup_controllers = []\nremember_owner = 0\n'
+START = """
+modprobe --all tun bridge loop
+mkdir -p /run/libvirt /var/log/libvirt /etc/girginosvm
+printf '%s' "$1" >/etc/libvirt/qemu.conf
+printf 'address = "%s"\\nnode_name = "%s"\\n' "$2" "$3" >/etc/girginosvm/girginosvm.toml
+pidof virtlogd >/dev/null || virtlogd --daemon
+pidof libvirtd >/dev/null || libvirtd --daemon
+cd "$4"
+PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m girginosvm agent --dev >/var/log/girginosvm.log 2>&1 </dev/null &
+echo $! >/run/girginosvm.pid
+"""
+
+
+class DrbdNode:
+    """``host`` runs girginosvm below ``root``, and ``kernel`` has its DRBD."""
+
+    host: KernelHost | LabHost
+    kernel: KernelHost
+    root: Path
+
+    def call(self, method: str, path: str, body: Any = None) -> Any:
+        """Send a request to the API. Returns the answer, or an empty one while the service starts."""
+        options = ("-H", "Content-Type: application/json", "-d", json.dumps(body)) if body is not None else ()
+        return self._curl(path, "-X", method, *options)
+
+    def upload_image(self, name: str, image: Path) -> None:
+        options = ("-H", "Content-Type: application/octet-stream", "--data-binary", f"@{image}")
+        answer = self._curl(f"/v1/images/upload/{name}", *options)
+        assert "code" not in answer, answer
+
+    def is_ready(self) -> bool:
+        return any(pool["capacity_bytes"] for pool in self.call("GET", "/v1/pools").get("items", ()))
+
+    def qemu_pids(self) -> list[str]:
+        """The processes of its VMs."""
+        return self.host.run("pidof", "qemu-system-x86_64", check=False).stdout.split()
+
+    def isolate(self) -> None:
+        """Take its links to the other nodes down."""
+        for host in (self.kernel, self.host):
+            self.kernel.switch.take_link_down(host.name)
+
+    def power_off(self) -> None:
+        self.kernel.power_off()
+        self.host.power_off()
+
+    def stop(self) -> None:
+        self.kernel.stop()
+        self.host.stop()
+
+    def _curl(self, path: str, *options: str) -> Any:
+        curl = ("curl", "-sS", "--max-time", "60", "--unix-socket", f"{self.root}/run/girginosvm/agent.sock")
+        done = self.host.run(*curl, *options, f"http://node{path}", check=False, timeout=90)
+        return {} if done.returncode or not done.stdout else json.loads(done.stdout)
+
+
+class EmulatedNode(DrbdNode):
+    def __init__(self, state: Path, switch: ReplicationSwitch, number: int) -> None:
+        self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}")
+        self.root = Path("/")
+
+    def boot(self) -> None:
+        """Turn the host on, with girginosvm."""
+        self.host.start()
+        self.host.run("sh", "-ec", START, "sh", QEMU_CONF, self.host.address, self.host.name, CHECKOUT, sys.executable)
+
+    def log(self) -> str:
+        """The end of girginosvm's log, and of the kernel's."""
+        return self.host.run("sh", "-c", "tail -n 30 /var/log/girginosvm.log; dmesg | tail -n 30", check=False).stdout
+
+
+class SplitNode(DrbdNode):
+    def __init__(self, state: Path, switch: ReplicationSwitch, number: int) -> None:
+        self.host = LabHost(state / f"h{number}", name=f"h{number}", switch=switch)
+        self.kernel = KernelHost(state / f"drbd{number}", switch, f"h{number + NUMBER_OFFSET}", memory_mib=384)
+        self.root = self.host.root
+
+    def boot(self) -> None:
+        """Turn both hosts on, with girginosvm."""
+        self.kernel.start()
+        start_service(self.kernel, self.kernel.replication_address)
+        self.host.start()
+        self.host.run("rm", "-rf", f"{self.root}/run")
+        self.kernel.switch.connect_replication(self.host.name, self.host.pid)
+        rule = f"ip daddr {DRBD_ADDRESS} dnat to {self.kernel.replication_address}"
+        self.host.run("nft", f"table ip lab {{ chain disks {{ type nat hook output priority 0; {rule}; }}; }}")
+        LabNode(self.host).write_settings({})
+        for process in ("guard", "raft", "agent"):
+            module = "tests.support.lab.remote_drbd_release" if process == "agent" else "girginosvm"
+            argv = (sys.executable, "-m", module, process, "--root", str(self.root))
+            self.host.spawn("env", f"PYTHONPATH={CHECKOUT}", *argv, log="agent.log")
+
+    def log(self) -> str:
+        """The end of girginosvm's log, and of the kernel's."""
+        kernel = self.kernel.run("sh", "-c", "tail /run/service.log; dmesg | tail -n 20", check=False).stdout
+        return (self.host.state / "agent.log").read_text()[-4000:] + kernel

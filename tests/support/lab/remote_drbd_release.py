@@ -1,0 +1,49 @@
+"""Runs girginosvm with the DRBD of another, emulated host: ``python -m tests.support.lab.remote_drbd_release agent``.
+
+The driver of DRBD runs there, and QEMU reaches the devices by NBD. Everything else is as for users.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from ipaddress import IPv4Address
+from xml.etree import ElementTree as ET
+
+from msgspec.structs import replace
+
+from girginosvm.__main__ import main
+from girginosvm.core.host_types import ReplicaSpec
+from girginosvm.core.replica_size import backing_bytes
+from girginosvm.hypervisor.libvirt import disk_copy, domain_xml, host, migration
+from tests.support.lab.remote_replicas import RemoteReplicas
+
+# Each node reaches its own emulated host at this address, so that a VM has the same definition on both.
+DRBD_ADDRESS = "10.79.0.1"
+NUMBER_OFFSET = 10  # h11 has the DRBD of h1
+
+
+class NodeReplicas(RemoteReplicas):
+    async def ensure(self, spec: ReplicaSpec) -> None:
+        disks = tuple(replace(disk, backing=f"/srv/{os.path.basename(disk.backing)}") for disk in spec.disks)
+        nodes = tuple(replace(node, address=str(IPv4Address(node.address) + NUMBER_OFFSET)) for node in spec.nodes)
+        for disk in disks:
+            await self.create_volume(disk.backing, backing_bytes(disk.size_bytes))
+        await self.call("ensure", replace(spec, disks=disks, nodes=nodes))
+
+
+def set_disk_path(disk: ET.Element, path: str, original=domain_xml.set_disk_path) -> None:
+    original(disk, path)
+    if path.startswith("/dev/drbd"):
+        disk.set("type", "network")
+        source = disk.find("source")
+        source.clear()
+        source.attrib.update(protocol="nbd", name=path)
+        ET.SubElement(source, "host", name=DRBD_ADDRESS)
+
+
+if __name__ == "__main__":
+    host.DrbdReplicas = lambda _: NodeReplicas(DRBD_ADDRESS)
+    domain_xml.set_disk_path = migration.set_disk_path = set_disk_path
+    disk_copy._used_bytes = lambda *_: 0
+    sys.exit(main())

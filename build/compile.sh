@@ -38,7 +38,7 @@ create_environment() {
     rm -rf "$environment"
     "$PY" -m venv "$environment"
     CFLAGS=$no_debugging "$environment/bin/python" -m pip -q --disable-pip-version-check install --no-cache-dir \
-        --require-hashes -r requirements/build.txt
+        --use-pep517 --require-hashes -r requirements/build.txt
     echo "$packages" >"$environment/digest"
 }
 

@@ -98,7 +98,7 @@ if [ "$venv" = .venv ]; then
         say "virtual environment $venv from requirements/dev.txt"
         rm -rf "$venv"
         "$python" -m venv "$venv"
-        "$venv/bin/pip" -q --disable-pip-version-check install --require-hashes -r requirements/dev.txt
+        "$venv/bin/pip" -q --disable-pip-version-check install --use-pep517 --require-hashes -r requirements/dev.txt
         echo "$lock" >"$venv/.lock"
     fi
 fi

@@ -106,6 +106,7 @@ def test_failed_checks_have_advice() -> None:
 
 MESSAGE_SOURCES = (
     "features/ha/decision.py",
+    "features/ha/queries.py",
     "features/migration/start.py",
     "features/migration/reports.py",
     "core/feature_levels.py",

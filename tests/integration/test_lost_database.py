@@ -110,6 +110,7 @@ def test_follower_without_database_fetches_snapshot(start_node: StartNode, clust
         write_token(first, f"meanwhile-{len(names) - 1}")
         third = start_node("n3", again=True, **SMALL_JOURNAL)
         while not log_contains(third, '"event":"raft.snapshot-installed"'):  # only its own log reports this
+            assert len(names) < 1000, (third.root / "log").read_text()[:4000]
             names.add(f"on-{len(names)}")
             write_token(first, f"on-{len(names) - 1}")
         wait_until_restored(third, names)

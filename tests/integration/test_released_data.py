@@ -53,7 +53,8 @@ def released_node(
 ) -> Iterator[tuple[Node, Any]]:
     root = tmp_path_factory.mktemp("released")
     with tarfile.open(DATA / f"{request.param}.tar.xz") as archive:
-        archive.extractall(root, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.4 has added it
+        archive.extractall(root)
     host_file = root / "var/lib/girginosvm/fake-host.json"
     host_file.write_text(host_file.read_text().replace(f"/tmp/girginosvm-{request.param}", str(root)))
     answers = json.loads((DATA / f"{request.param}.json").read_text())

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.node_cluster import StartNode, is_member, join
+from tests.support.node_cluster import StartNode, create_join_token, is_member, join, request_join
 
 
 def test_node_without_known_members_can_join_again(start_node: StartNode) -> None:
@@ -23,5 +23,7 @@ def test_node_without_known_members_can_join_again(start_node: StartNode) -> Non
     assert "it has to join the cluster again" in quorum["says"]
     (second_id,) = [member["id"] for member in third.call("GET", "/v1/membership")["members"] if member["name"] == "n2"]
     third.call("DELETE", f"/v1/membership/members/{second_id}", {"lost": True})
-    join(second, third, "n2")
+    # The removal replaces the CA, and a token names the CA that was used when it was made.
+    third.wait_until(lambda: request_join(second, third, create_join_token(third))[0] == 202, "the join")
+    third.wait_until(lambda: is_member(third, "n2"), "n2 to join")
     assert is_member(third, "n2")

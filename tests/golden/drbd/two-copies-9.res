@@ -2,6 +2,11 @@ resource "5b1f4c1e-8c1b-4d0e-9f0a-0d6f5c1c2a11" {
     options {
         auto-promote no;
     }
+    disk {
+        resync-rate 20M;
+        c-fill-target 1M;
+        c-min-rate 20M;
+    }
     net {
         protocol C;
         cram-hmac-alg sha256;

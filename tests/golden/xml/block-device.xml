@@ -30,7 +30,7 @@
   </pm>
   <devices>
     <disk type="block" device="disk">
-      <driver name="qemu" type="raw" discard="unmap" detect_zeroes="unmap" cache="none" io="native" />
+      <driver name="qemu" type="raw" discard="unmap" detect_zeroes="unmap" cache="none" io="native" error_policy="stop" rerror_policy="stop" />
       <source dev="/dev/drbd5" />
       <target dev="vda" bus="virtio" />
       <serial>root</serial>

@@ -52,7 +52,7 @@ class CountingVm:
     def counts(self, node: DrbdNode) -> list[int]:
         """The values that the guest has written on a node, and then shown on its serial port."""
         log = node.host.run("cat", f"{node.root}/var/lib/girginosvm/serial/{self.id}.log", check=False).stdout
-        return [int(line, 16) for line in re.findall(r"^([0-9a-f]{8})\n", log, re.MULTILINE)]
+        return [int(line, 16) for line in re.findall(r"^([0-9a-fA-F]{8})\n", log, re.MULTILINE)]
 
     def wait_for_write(self, node: DrbdNode) -> list[int]:
         """Wait until the guest writes on this node. Returns all its values there."""

@@ -6,7 +6,7 @@ LEVEL ?= all
 JOBS ?= $(shell echo $$(($$(nproc) + 2)))
 # Tests start thousands of processes; without this each of them would compile the modules again.
 COMPILE := PYTHONDONTWRITEBYTECODE= $(PY) -m compileall -q girginosvm tests/support
-PYTEST := $(PY) -m pytest -n $(JOBS)
+PYTEST := PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(JOBS)
 
 # What each level runs. `unit` needs nothing; `host` root, libvirt, QEMU and Chromium; `lab` boots guests.
 MARK_unit := not host and not lab and not web and not build and not soak
@@ -87,7 +87,7 @@ golden: setup ## write the golden files; look at the difference before you commi
 exe: setup ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)
 	@PY=$(PY) nice -n 10 build/compile.sh
 
-bench: setup ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,rest,stages,place,fleet,lists,crowd,boot,drbd,move,failover
+bench: setup ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,rest,stages,place,fleet,lists,crowd,boot,drbd,move,failover,firewall
 	@ONLY=$(ONLY) $(PY) -m tests.benchmarks
 
 rpm: exe ## the package for AlmaLinux 10, in dist

@@ -61,6 +61,8 @@ cd %{gvm_files}
 install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units}
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
 install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
+install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
+install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/policies firewalld/policies/*
 install -D -m 0644 girginosvm.cil %{buildroot}%{selinux_module}
 install -D -m 0600 girginosvm.toml %{buildroot}/etc/girginosvm/girginosvm.toml
 install -D -m 0644 girginosvm.modprobe %{buildroot}/usr/lib/modprobe.d/girginosvm.conf
@@ -107,7 +109,7 @@ fi
 /usr/lib/systemd/system/girginosvm.service
 /usr/lib/tmpfiles.d/girginosvm.conf
 /usr/lib/modprobe.d/girginosvm.conf
-/usr/lib/firewalld/services/girginosvm.xml
+/usr/lib/firewalld/*/girginosvm*.xml
 %{selinux_module}
 %dir /etc/girginosvm
 %config(noreplace) /etc/girginosvm/girginosvm.toml

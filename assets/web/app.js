@@ -13,6 +13,7 @@ import { updateWriteButtons } from "./components/write_buttons.js";
 import { currentUser, refreshRole } from "./http.js";
 import { language, setLanguage, t } from "./i18n.js";
 import { handleKey, showKeyboardHelp } from "./keyboard.js";
+import { addressHistoryPage } from "./pages/address_history.js";
 import { clusterPage } from "./pages/cluster.js";
 import { createPage } from "./pages/create.js";
 import { evacuationPage } from "./pages/evacuation.js";
@@ -25,6 +26,8 @@ import { nodesPage } from "./pages/nodes.js";
 import { eventsPage, operationsPage } from "./pages/operations_and_events.js";
 import { overviewPage } from "./pages/overview.js";
 import { replicasPage } from "./pages/replicas.js";
+import { newSecurityGroupPage, securityGroupPage } from "./pages/security_group.js";
+import { securityGroupsPage } from "./pages/security_groups.js";
 import { settingsPage } from "./pages/settings.js";
 import { signInPage } from "./pages/sign_in.js";
 import { storagePage } from "./pages/storage.js";
@@ -44,7 +47,10 @@ const PAGES = {
       : ["join", "witness"].includes(form)
         ? joinPage(form === "witness")
         : clusterPage(),
-  network: networksPage,
+  network(rest) {
+    if (rest[0] === "groups") return rest[1] ? securityGroupPage(rest[1]) : securityGroupsPage();
+    return rest[0] === "history" ? addressHistoryPage() : networksPage(rest);
+  },
   storage: storagePage,
   replicas: replicasPage,
   images: (rest) => (rest[0] === "upload" ? uploadPage() : imagesPage(rest)),
@@ -52,6 +58,7 @@ const PAGES = {
   events: eventsPage,
   settings: settingsPage,
 };
+const formPage = (key) => (key === "groups" ? newSecurityGroupPage() : createPage(key));
 const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover"];
 const root = document.getElementById("root");
 let page = null;
@@ -127,7 +134,7 @@ function showPage() {
   if (page?.stay?.(name, rest)) return showPlace(name);
   page?.end?.();
   pageName = name;
-  page = rest.at(-1) === "new" ? createPage(rest.length > 1 ? rest[0] : name) : PAGES[name](rest);
+  page = rest.at(-1) === "new" ? formPage(rest.length > 1 ? rest[0] : name) : PAGES[name](rest);
   frame.main.replaceChildren(page.element);
   frame.main.scrollTop = 0;
   showPlace(name);

@@ -17,6 +17,7 @@ const ADMIN_ACTIONS = [
   "ha.arm",
   "pool.create",
   "network.create",
+  "arpguard.change",
   "installation.create",
   "installation.read",
 ];
@@ -26,6 +27,8 @@ const FORM_PERMISSIONS = {
   "images/new": "image.create",
   "images/upload": "image.create",
   "network/new": "network.create",
+  "network/vpc/new": "network.create",
+  "network/groups/new": "firewall.change",
   "storage/new": "pool.create",
   "settings/users/new": "user.create",
   "settings/tokens/new": "token.create",

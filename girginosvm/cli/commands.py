@@ -191,8 +191,10 @@ def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple
         name = str(command["name"]).split()
         if list(words[: len(name)]) == name and len(name) > best[1]:
             best = (command, len(name))
+    by_name = {str(command["name"]): command for command in commands}
+    if list(words[:3]) == ["net", "pool", "add"] and any(word.partition("=")[0] == "--file" for word in words):
+        return by_name["net pool import"], 3
     if best[0] is None and words:
-        by_name = {str(command["name"]): command for command in commands}
         alias, length = aliases.match_alias(by_name, words)
         return by_name.get(alias), length
     return best

@@ -27,6 +27,11 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm list": ("name", "state", "node", "vcpu", "memory_mb", "disk_gb", "addresses", "image", "id"),
     "image list": ("name", "version", "state", "size_bytes", "virtual_gb", "format", "signed", "id"),
     "net list": ("name", "kind", "bridge", "cidr", "gateway", "leased", "free", "id"),
+    "vpc list": ("name", "project", "cidr", "gateway", "leased", "free", "id"),
+    "fw group list": ("name", "vms", "id"),
+    "arpguard status": ("bridge", "ip", "macs", "blocked"),
+    "ipam history": ("address", "vm", "project", "since", "until", "network", "mac", "external_id", "vm_id"),
+    "ipam reservations": ("address", "network", "mac", "note", "since"),
     "storage pool list": ("name", "kind", "path", "capacity_bytes", "free_bytes", "reserved_bytes", "id"),
     "node list": (
         "name",
@@ -103,6 +108,8 @@ class Console:
             columns = [name for name in defaults if not value["items"] or name in value["items"][0]]
             if not value["items"] and not columns:  # without a heading, an empty output could mean an error
                 self.print_message("No entries.")
+        if invocation.is_table and invocation.command["name"] == "fw show":  # the table of all rules includes it
+            value = {name: item for name, item in value.items() if name != "policy"}
         form = invocation.options._format or "table"
         write(value, form, self.stdout, columns=columns, terminal=self.stdout_is_tty, may_drop=not are_selected)
 

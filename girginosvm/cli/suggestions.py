@@ -20,13 +20,6 @@ _PLANNED_COMMANDS: Final = (
     "vm rebuild",
     "vm inject-ssh-key",
     "vm network-reset",
-    "ipam sync",
-    "ipam repair",
-    "net arp-flush",
-    "fw show",
-    "fw set",
-    "fw apply",
-    "fw preset",
     "module list",
     "module enable",
     "module disable",
@@ -42,9 +35,6 @@ _PLANNED_COMMANDS: Final = (
     "run-script",
     "dcim site list",
     "dcim rack add",
-    "arpguard status",
-    "arpguard pin",
-    "arpguard unpin",
     "schedule list",
     "schedule add",
     "customer list",
@@ -77,10 +67,11 @@ _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
         "see what is allocated: {prog} vm list",
     ),
 )
-_NETWORK_CHANGES: Final = ("net set", "net edit", "net update", "net pool set", "net pool edit", "net pool update")
 # Names that other platforms use, and that `aliases` does not accept: for whole commands, for their last word, and for
 # resources.
 _COMMAND_ALIASES: Final = {
+    **dict.fromkeys(("net set", "net edit", "net update", "net pool edit", "net pool update"), "net pool set"),
+    "firewall": "fw show",
     "cluster list": "node list",
     "cluster info": "membership status",
     "node add": "membership token create",
@@ -161,9 +152,6 @@ def not_possible(names: Sequence[str], words: Sequence[str], prog: str, release:
     for reason, verbs, hint in _NOT_POSSIBLE:
         if any(_starts_with(verb, other.split()) for other in verbs):
             return usage_error(f"not possible yet: {reason}", hint.format(prog=prog))
-    if any(_starts_with([resource, *words[1:]], other.split()) for other in _NETWORK_CHANGES):
-        hint = f"add another network: {prog} net pool add NAME --bridge BRIDGE"
-        return usage_error("not possible yet: changing a network", hint)
     if planned:
         return usage_error(f"not possible yet: release {release} has no {planned!r}", f"{prog} --help")
     return None

@@ -30,7 +30,7 @@ from girginosvm.cli.running_service import find_running_service
 from girginosvm.core import settings
 from girginosvm.core.errors import Problem
 from girginosvm.hypervisor.net import management_ports
-from girginosvm.hypervisor.net.anti_spoofing import TABLE
+from girginosvm.hypervisor.net.filter_table import NAME as TABLE
 from girginosvm.hypervisor.process import run
 
 _MAX_PART_BYTES: Final = 4 * 1024 * 1024

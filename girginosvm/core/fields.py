@@ -94,6 +94,8 @@ ImageName = Annotated[
     ),
 ]
 NameOrId = Annotated[str, field("Name or ID.", min_length=1, max_length=63)]
+# The log has the id. A name that two projects use needs the project, too.
+VmRef = Annotated[str, field("VM, by name, project/name or ID.", resource="vm", min_length=1, max_length=127)]
 ReportNumber = Annotated[
     int, field("Number of the report; newer reports have higher ones. 0: not numbered.", ge=0, le=2**63 - 1)
 ]

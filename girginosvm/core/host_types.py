@@ -6,6 +6,8 @@ from enum import StrEnum
 
 import msgspec
 
+from girginosvm.core.network_types import FirewallSpec
+
 
 class PowerState(StrEnum):
     """Power state of a VM as the host reports it."""
@@ -52,7 +54,7 @@ class NicSpec(msgspec.Struct, frozen=True):
     mac: str
     bridge: str
     tap: str
-    addresses: tuple[str, ...] = ()  # the IPv4 source addresses that it may use
+    addresses: tuple[str, ...] = ()  # the source addresses that it may use
     mtu: int = 1500
 
 
@@ -285,13 +287,15 @@ class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BridgeSpec(msgspec.Struct, frozen=True):
-    """A bridge that must exist. With ``nat`` the host owns ``gateway``, and routes and masquerades ``cidr``."""
+    """A bridge that must exist. With ``nat`` the host owns ``gateway``, and routes and masquerades ``cidr``.
+    ``routed`` has other networks that the host routes there."""
 
     name: str
     cidr: str = ""
     gateway: str = ""
     nat: bool = False
     mtu: int = 1500
+    routed: tuple[str, ...] = ()
 
 
 class ObservedBridge(msgspec.Struct, frozen=True, rename={"managed": "ours", "learns_unfiltered": "learns_unseen"}):
@@ -330,12 +334,15 @@ class HostNetworkUsage(msgspec.Struct, frozen=True):
     networks: tuple[HostNetwork, ...] = ()
 
 
-class AntiSpoofRule(msgspec.Struct, frozen=True):
-    """What one tap may send: frames from this MAC address, with these IPv4 addresses, and ARP for them."""
+class InterfaceFilter(msgspec.Struct, frozen=True):
+    """What one tap may send: frames from this MAC address, with these IP addresses or IPv6 prefixes. Without addresses,
+    something else assigns them. ``revision`` counts the changes of the VM's firewall."""
 
     tap: str
     mac: str
     addresses: tuple[str, ...]
+    firewall: FirewallSpec | None = None
+    revision: int = 0
 
 
 class ManagementEndpoints(msgspec.Struct, frozen=True):

@@ -21,7 +21,9 @@ LeaseRole = Literal["none", "grant", "request", "enforce"]
 
 
 class LeaseSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """This host's part in the lease of a VM. Addresses are IP:port, for UDP."""
+    """This host's part in the lease of a VM. Addresses are IP:port, for UDP.
+
+    ``routed`` are the VM's IP addresses for which the host answers ARP and neighbour solicitations itself."""
 
     vm: str
     role: LeaseRole
@@ -30,6 +32,12 @@ class LeaseSpec(msgspec.Struct, frozen=True, kw_only=True):
     secret: str
     taps: tuple[str, ...]
     wait_ms: int
+    routed: tuple[str, ...] = ()
+
+    @property
+    def subjects(self) -> tuple[str, ...]:
+        """All that needs the lease."""
+        return (*self.taps, *self.routed)
 
 
 class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):

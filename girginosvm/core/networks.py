@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -64,13 +65,15 @@ def bridge_conflict(spec: BridgeSpec, bridges: Iterable[ObservedBridge], host_us
     if spec.name in host_use.devices:
         return f"{spec.name} exists, but is not a bridge"
     bridge = next((existing for existing in bridges if existing.name == spec.name), None)
-    if not spec.nat:
+    if not spec.nat and not spec.routed:
         return ""
     if bridge is not None and not bridge.managed:
         return (
-            f"bridge {spec.name} was not created by girginosvm; a network with NAT needs a new bridge: "
+            f"bridge {spec.name} was not created by girginosvm; a network with NAT or routing needs a new bridge: "
             "choose a name that no device of the host has"
         )
+    if not spec.nat:
+        return _routing_conflict(spec, host_use)
     network = ipaddress.IPv4Network(spec.cidr)
     for used in host_use.networks:
         is_same_network = (
@@ -79,3 +82,46 @@ def bridge_conflict(spec: BridgeSpec, bridges: Iterable[ObservedBridge], host_us
         if not is_same_network and network.overlaps(ipaddress.IPv4Network(used.cidr)):
             return f"{network} overlaps {used.cidr}, which the host uses on {used.device}"
     return ""
+
+
+def _routing_conflict(spec: BridgeSpec, host_use: HostNetworkUsage) -> str:
+    """Single addresses may be in a network of the host, which then answers ARP for them."""
+    for network in map(ipaddress.ip_network, spec.routed):
+        for used in host_use.networks:
+            taken = used.address if network.num_addresses == 1 else used.cidr
+            if used.device != spec.name and taken and network.overlaps(ipaddress.ip_network(taken)):
+                return f"{network} overlaps {taken}, which the host uses on {used.device}"
+    return ""
+
+
+def eui64_address(prefix: str, mac: str) -> ipaddress.IPv6Address:
+    """Return the address that a guest forms in a /64 from its MAC address (RFC 4291, appendix A)."""
+    digits = mac.replace(":", "")
+    return ipaddress.IPv6Network(prefix)[int(f"{digits[:6]}fffe{digits[6:]}", 16) ^ (2 << 56)]
+
+
+def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    """Parse an IP address. Raises ValueError, also for a zone (``%eth0``), in which Python accepts any text."""
+    if "%" in text:
+        raise ValueError(f"{text!r} has a zone")
+    return ipaddress.ip_address(text.strip())
+
+
+def parse_prefix(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
+    """Parse an address or a network. Raises ValueError with the reason."""
+    try:
+        parse_address(text.partition("/")[0])
+        interface = ipaddress.ip_interface(text.strip())
+    except ValueError:
+        raise ValueError(f"{text[:60]!r} is not an IP address or network") from None
+    if interface.ip != interface.network.network_address:
+        raise ValueError(f"{text} is the address of a host; write {interface.ip} or {interface.network}")
+    return interface.network
+
+
+def parse_mac(text: str) -> str:
+    """Parse the MAC address of a device, with colons, hyphens or dots, in any case. Raises ValueError."""
+    digits = re.sub(r"[:.-]", "", text.strip().lower())
+    if not re.fullmatch(r"[0-9a-f][02468ace][0-9a-f]{10}", digits):
+        raise ValueError(f"{text!r} is not the MAC address of a device, such as 52:54:00:12:34:56")
+    return bytes.fromhex(digits).hex(":")

@@ -57,6 +57,10 @@ class Feature(msgspec.Struct, frozen=True):
     reconcilers: Callable[[Any], tuple[Any, ...]] = lambda _: ()
     # They start before the cluster has a quorum. The others wait until this node can write.
     starts_without_quorum: bool = False
+    # Returns functions ``(context, request, actor)`` by the type of the request, which is authorized and has ids in
+    # place of names. That of an agent request returns the answer. That of a command is its preflight check, and
+    # returns the command that enters the log. It imports them itself.
+    handlers: Callable[[], dict[Any, Any]] = dict
 
 
 class Registry:
@@ -99,6 +103,11 @@ class Registry:
             raise TypeError("; ".join(errors))
         for feature in self.features:
             messages.register_event_messages(feature.event_messages)
+
+    def handlers(self, base: type[Request]) -> dict[Any, Any]:
+        """The handlers of all features for agent requests, or for commands."""
+        pairs = (pair for feature in self.features for pair in feature.handlers().items())
+        return {kind: handler for kind, handler in pairs if issubclass(kind, base)}
 
     def deletes_node(self, state: Any, snapshot: Any, node: str) -> bool:
         """Whether ``node`` would lose data that only it has if ``snapshot`` replaced its state. Both are readers."""

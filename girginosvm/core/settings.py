@@ -36,6 +36,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     acme_port: Port = 80
     # A witness votes and keeps the log, so that two hosts survive the loss of one. It has no VMs and no libvirt.
     witness: bool = False
+    # The network card that carries VLANs and routed addresses; empty: that of the default route.
+    uplink: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_.-]{0,15}$")] = ""
     libvirt_uri: str = "qemu:///system"
     fake_host: bool = False
     # Mirror of the image catalogue, and the file with its trust key; empty: none.

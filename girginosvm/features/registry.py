@@ -4,14 +4,17 @@ from typing import Final
 
 from girginosvm.core.registry import Registry
 from girginosvm.features import (
+    arpguard,
     auth,
     center,
     cluster,
     diagnostics,
     event,
+    firewall,
     ha,
     image,
     installation,
+    ipam,
     membership,
     migration,
     network,
@@ -34,6 +37,9 @@ REGISTRY: Final = Registry(
         network.MANIFEST,
         image.MANIFEST,
         vm.MANIFEST,
+        firewall.MANIFEST,
+        ipam.MANIFEST,
+        arpguard.MANIFEST,
         replica.MANIFEST,
         migration.MANIFEST,
         ha.MANIFEST,

@@ -7,3 +7,14 @@ def rfc3339(at_ms: int) -> str:
     """Format milliseconds since 1970 as RFC 3339 in UTC, with milliseconds."""
     seconds, ms = divmod(at_ms, 1000)
     return f"{datetime.fromtimestamp(seconds, UTC).isoformat()[:19]}.{ms:03d}Z"
+
+
+def parse_time_ms(text: str) -> int:
+    """Parse a time of ISO 8601, or one as in e-mail; without a zone it is UTC. Raises ValueError."""
+    from email.utils import parsedate_to_datetime  # rarely needed
+
+    try:
+        time = datetime.fromisoformat(text.strip().upper().removesuffix("UTC").strip())
+    except ValueError:
+        time = parsedate_to_datetime(text)
+    return round(time.replace(tzinfo=time.tzinfo or UTC).timestamp() * 1000)

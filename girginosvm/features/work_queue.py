@@ -49,6 +49,11 @@ class WorkQueue:
         """Whether the subject's last task failed and its pause is not over."""
         return subject in self._backing_off
 
+    def keep_running(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
+        """Start a task, unless the subject is active."""
+        if subject not in self._tasks:
+            self.submit(subject, work)
+
     def submit(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
         """Start a task. Raises ValueError when the subject is active."""
         if subject in self._tasks:

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Protocol
 
 from girginosvm.core.host_types import (
-    AntiSpoofRule,
     BridgeSpec,
     DiskCopySpec,
     DomainEvent,
@@ -20,6 +19,7 @@ from girginosvm.core.host_types import (
     HostFacts,
     HostNetworkUsage,
     ImageFacts,
+    InterfaceFilter,
     ManagementEndpoints,
     MigrationSpec,
     ObservedBridge,
@@ -32,6 +32,7 @@ from girginosvm.core.host_types import (
     VolumeSpec,
 )
 from girginosvm.core.leases import LeaseSpec, ObservedLease
+from girginosvm.core.network_types import Announcement, GatewayPin, PinViolation, RouterAdvertisement, RoutingSpec
 
 FetchInto = Callable[[Path, int], Awaitable[None]]
 
@@ -78,6 +79,10 @@ class Domains(Protocol):
 
     async def disk_sizes(self, vm: str) -> dict[str, int]:
         """Return the virtual size of each disk in bytes, by path, without the disks whose size is unknown."""
+        ...
+
+    async def guest_addresses(self, vm: str) -> dict[str, tuple[str, ...]]:
+        """Return the IP addresses by MAC address, as the guest agent reports them. A guest can report anything."""
         ...
 
     def events(self) -> AsyncIterator[DomainEvent]:
@@ -306,19 +311,67 @@ class Bridges(Protocol):
 
 
 class PacketFilter(Protocol):
-    """Anti-spoofing rules for the tap interfaces, in an nftables table of our own that is replaced atomically."""
+    """Anti-spoofing rules and firewalls of the tap interfaces, in nftables tables of our own."""
 
-    async def observe(self) -> tuple[AntiSpoofRule, ...]:
-        """Return the active rules, ordered by tap."""
+    async def observe(self) -> tuple[InterfaceFilter, ...]:
+        """Return the filters that are known to be in force: none after another program has changed them."""
         ...
 
-    async def apply(self, rules: tuple[AntiSpoofRule, ...]) -> None:
+    async def apply(self, rules: tuple[InterfaceFilter, ...]) -> None:
         """Replace all rules in one transaction (nft -f), without a moment without rules. All frames of a tap ``gvm*``
         that has no rule are dropped. Taps whose rule stays lose no frame."""
         ...
 
     async def block_management_ports(self, management: ManagementEndpoints) -> bool:
         """Block the management ports of these nodes for guests. Returns False when the rules were active already."""
+        ...
+
+    async def counters(self, tap: str) -> dict[int, tuple[int, int]]:
+        """Return packets and bytes that each rule of a firewall has decided, by its position, since it was written."""
+        ...
+
+    async def pin_gateways(self, pins: tuple[GatewayPin, ...]) -> tuple[PinViolation, ...]:
+        """Let exactly these pins be in force. Returns who has violated them in the last hour."""
+        ...
+
+    def events(self) -> AsyncIterator[None]:
+        """Yield when another program has changed the filters."""
+        ...
+
+
+class Routing(Protocol):
+    """VLANs, routes, tunnels and gateways of networks whose bridges exist."""
+
+    async def problem(self, spec: RoutingSpec) -> str:
+        """Return why this host could not have these networks, or an empty text. Changes nothing."""
+        ...
+
+    async def apply(self, spec: RoutingSpec) -> dict[str, str]:
+        """Set up these networks, and remove what others have left. Returns why some have failed, by bridge."""
+        ...
+
+
+class Neighbours(Protocol):
+    """ARP and IPv6 neighbour discovery."""
+
+    async def announce(self, specs: tuple[Announcement, ...], uplink: str) -> None:
+        """Tell switches and neighbours that these interfaces are here, as far as their VMs run."""
+        ...
+
+    async def forget(self, addresses: tuple[str, ...]) -> None:
+        """Delete the MAC addresses that the host has learned for these."""
+        ...
+
+    async def probe(self, bridge: str, addresses: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
+        """Ask for addresses of one IP version. Returns the MAC addresses that have answered, by address."""
+        ...
+
+    async def advertise(self, specs: tuple[RouterAdvertisement, ...]) -> None:
+        """Send each guest its router advertisement."""
+        ...
+
+    def solicitations(self) -> AsyncIterator[str]:
+        """Yield each bridge on which a guest asks for its router, at most once a second."""
         ...
 
 
@@ -346,6 +399,8 @@ class Host(Protocol):
     seeds: CloudInitSeeds
     bridges: Bridges
     filter: PacketFilter
+    routing: Routing
+    neighbours: Neighbours
     facts: Facts
 
     async def close(self) -> None:

@@ -18,6 +18,7 @@ FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 SINGLE_NODE_FILES = (
     "channel_process.py",
     "evacuation_reconciler.py",
+    "handlers.py",
     "readiness.py",
     "reconciler.py",
     "serial_log.py",

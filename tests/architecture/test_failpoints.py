@@ -117,8 +117,6 @@ REASONS = {
     "self._context.host.domains.observe": "a driver method, which has failpoints",
     "self._host.bridges.observe": "a driver method, which has failpoints",
     "self._host.bridges.uses": "a driver method, which has failpoints",
-    "bridges.observe": "a driver method, which has failpoints",
-    "bridges.uses": "a driver method, which has failpoints",
     "client.remote_clock_ms": "reads the clock of another node",
     "self._context.host.facts.observe": "a driver method, which has failpoints",
     "self._context.host.replicas.problem": "a driver method, which has failpoints",

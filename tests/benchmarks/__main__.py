@@ -16,6 +16,7 @@ from tests.benchmarks import (
     cluster_load,
     compiled_build,
     failover,
+    firewall,
     http_writes,
     large_database,
     list_requests,
@@ -46,6 +47,7 @@ BENCHMARKS = {
     "boot": "boot time of a real VM",
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
+    "firewall": "packets through the filters beside a plain bridge; a changed rule with 1,000 VMs",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
 }
 
@@ -77,7 +79,13 @@ def main() -> int:
             cluster_load.measure(folder / "fleet")
         if {"start", "lists", "crowd"} & set(selected):
             measure_on_node(folder / "node", selected)
-        for name, module in (("boot", vm_boot), ("drbd", replicated_disk), ("move", migration), ("failover", failover)):
+        for name, module in (
+            ("boot", vm_boot),
+            ("drbd", replicated_disk),
+            ("move", migration),
+            ("failover", failover),
+            ("firewall", firewall),
+        ):
             if name in selected:
                 module.measure()
     finally:

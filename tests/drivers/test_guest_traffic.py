@@ -10,9 +10,9 @@ from typing import TypeVar
 
 import pytest
 
-from girginosvm.core.host_types import AntiSpoofRule, BridgeSpec, ManagementEndpoints
-from girginosvm.hypervisor.net.anti_spoofing import NftAntiSpoofing
+from girginosvm.core.host_types import BridgeSpec, InterfaceFilter, ManagementEndpoints
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
+from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.process import run_checked
 from tests.support.lab.namespaces import call_in_namespace
 
@@ -136,7 +136,7 @@ def rename_tap(name: str) -> None:
 async def test_management_ports_are_blocked_for_any_tap_name(network: GuestNetwork, family: str) -> None:
     address_family, host, _ = FAMILIES[family]
     rename_tap("vnet0")
-    packet_filter = NftAntiSpoofing()
+    packet_filter = NftPacketFilter()
     await packet_filter.apply(())
     await packet_filter.block_management_ports(ManagementEndpoints(taps=("vnet0",)))
     tcp = [network.socket(address_family, socket.SOCK_STREAM, (host, port)) for port in BLOCKED_TCP_PORTS]
@@ -158,7 +158,7 @@ async def test_guest_reaches_ordinary_but_no_management_ports(
 ) -> None:
     address_family, host, addresses = FAMILIES[family]
     if filtered:  # without rules the same traffic passes, which shows that the test can detect a leak
-        await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, addresses),))
+        await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, addresses),))
     tcp = [network.socket(address_family, socket.SOCK_STREAM, (host, port)) for port in BLOCKED_TCP_PORTS]
     udp = [network.socket(address_family, socket.SOCK_DGRAM, (host, port)) for port in BLOCKED_UDP_PORTS]
     ordinary = [
@@ -181,10 +181,10 @@ async def test_management_ports_of_other_nodes_are_blocked(
     network: GuestNetwork, nodes: ManagementEndpoints, tap: str
 ) -> None:
     """The traffic passes NAT. ``vnet0`` is the tap of a VM that girginosvm does not manage."""
-    packet_filter = NftAntiSpoofing()
+    packet_filter = NftPacketFilter()
     if tap == "vnet0":
         rename_tap(tap)
-    await packet_filter.apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await packet_filter.apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
     await packet_filter.block_management_ports(
         ManagementEndpoints(nodes.addresses, nodes.ports, (tap,) if tap == "vnet0" else ())
     )
@@ -209,7 +209,7 @@ async def test_bridged_guest_reaches_no_management_ports(network: GuestNetwork) 
     ip("link", "set", "up0", "master", NAT.name)
     other = "192.0.2.77"
     ip("-n", network.outside, "addr", "add", f"{other}/24", "dev", "eth0")
-    await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
     tcp = network.run_in(
         network.outside,
         lambda: [network.socket(socket.AF_INET, socket.SOCK_STREAM, (other, port)) for port in BLOCKED_TCP_PORTS],
@@ -217,7 +217,7 @@ async def test_bridged_guest_reaches_no_management_ports(network: GuestNetwork) 
     last_tcp = network.run_in(
         network.outside, lambda: network.socket(socket.AF_INET, socket.SOCK_STREAM, (other, ORDINARY_PORT))
     )
-    await NftAntiSpoofing().block_management_ports(ManagementEndpoints(addresses=(other,)))
+    await NftPacketFilter().block_management_ports(ManagementEndpoints(addresses=(other,)))
     for port in (*BLOCKED_TCP_PORTS, ORDINARY_PORT):
         network.run_in(network.guest, lambda port=port: network.connect(socket.AF_INET, (other, port)))
     accept(last_tcp).close()
@@ -225,8 +225,8 @@ async def test_bridged_guest_reaches_no_management_ports(network: GuestNetwork) 
 
 
 async def test_host_receives_replies_from_guest_on_blocked_ports(network: GuestNetwork) -> None:
-    await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
-    await NftAntiSpoofing().block_management_ports(NODE_ENDPOINTS)
+    await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await NftPacketFilter().block_management_ports(NODE_ENDPOINTS)
     server = network.run_in(
         network.guest, lambda: network.socket(socket.AF_INET, socket.SOCK_STREAM, (GUEST_ADDRESS, 22))
     )
@@ -239,14 +239,14 @@ async def test_host_receives_replies_from_guest_on_blocked_ports(network: GuestN
 
 
 async def test_removed_management_rules_are_restored(network: GuestNetwork) -> None:
-    packet_filter = NftAntiSpoofing()
+    packet_filter = NftPacketFilter()
     assert [await packet_filter.block_management_ports(NODE_ENDPOINTS) for _ in range(2)] == [True, False]
     await run_checked("nft", "flush", "chain", "bridge", "girginosvm_nodes", "closed")
     assert [await packet_filter.block_management_ports(NODE_ENDPOINTS) for _ in range(2)] == [True, False]
 
 
 async def test_host_connections_may_use_blocked_source_ports(network: GuestNetwork) -> None:
-    await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
     server = network.run_in(
         network.guest, lambda: network.socket(socket.AF_INET, socket.SOCK_STREAM, (GUEST_ADDRESS, 22))
     )
@@ -260,7 +260,7 @@ async def test_host_connections_may_use_blocked_source_ports(network: GuestNetwo
 
 
 async def test_nat_allows_outgoing_connections_only(network: GuestNetwork) -> None:
-    await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
     server = network.run_in(network.outside, lambda: network.socket(socket.AF_INET, socket.SOCK_DGRAM, (OUTSIDE, 53)))
     stranger = network.run_in(network.outside, lambda: network.socket(socket.AF_INET, socket.SOCK_DGRAM))
     ip("-n", network.outside, "route", "add", "192.0.2.0/24", "via", UPLINK)
@@ -277,7 +277,7 @@ async def test_nat_allows_outgoing_connections_only(network: GuestNetwork) -> No
 
 
 async def test_nat_forwards_outgoing_connection(network: GuestNetwork) -> None:
-    await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
     server = network.run_in(network.outside, lambda: network.socket(socket.AF_INET, socket.SOCK_STREAM, (OUTSIDE, 80)))
     client = network.run_in(network.guest, lambda: network.connect(socket.AF_INET, (OUTSIDE, 80)))
     with accept(server) as served:
@@ -292,7 +292,7 @@ async def test_ipv6_is_dropped_with_managed_addresses(network: GuestNetwork) -> 
     sender = network.run_in(network.guest, lambda: network.socket(socket.AF_INET6, socket.SOCK_DGRAM))
     sender.sendto(b"before", (HOST6, ORDINARY_PORT))
     assert listener.recv(10) == b"before"
-    await NftAntiSpoofing().apply((AntiSpoofRule("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await NftPacketFilter().apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
     sender.sendto(b"after", (HOST6, ORDINARY_PORT))
     ipv4_listener = network.socket(socket.AF_INET, socket.SOCK_DGRAM, (HOST_ADDRESS, ORDINARY_PORT))
     network.run_in(

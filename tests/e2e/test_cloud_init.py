@@ -36,6 +36,7 @@ for kind in ("sysconfig", "network-manager"):
     net_convert.handle_args("net-convert", net_convert.get_parser().parse_args(options.split()))
 """
 BATCH_OPTIONS = (
+    *("-o", "KexAlgorithms=curve25519-sha256"),  # the default takes an emulated guest seconds
     *("-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "LogLevel=ERROR"),
     *("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null"),
 )
@@ -77,10 +78,10 @@ def guest(
     node.write_settings({"debian": debian}, uefi=frozenset({"debian"}))
     node.start()
     node("image", "pull", "debian")
-    node("net", "pool", "add", *NETWORK_OPTIONS, "--dns", DNS)
+    node("net", "pool", "add", *NETWORK_OPTIONS, "--dns", DNS, "--cidr6", "fd00:78::/64", "--gateway6", "fe80::1")
     user_data = tmp_path_factory.mktemp("seed") / "user-data"
     user_data.write_text(USER_DATA.format(key=keys["user-data"][1]), encoding="utf-8")
-    size = ("--vcpu", "2", "--memory", "1024", "--disk", "3")
+    size = ("--memory", "1024", "--disk", "3")
     login = ("--ssh-key", keys["option"][1], "--user-data", str(user_data))
     node("vm", "create", "--name", "real", "--image", "debian", "--network", "lab", *size, *login)
     row = node.wait_state("real", "running")
@@ -124,12 +125,14 @@ def test_guest_has_host_name(guest: Guest) -> None:
 
 def test_guest_has_assigned_network_settings(guest: Guest) -> None:
     links = json.loads(guest.run("ip -j -4 address show scope global"))
-    (lease,) = guest.node("ipam", "leases")
+    lease, lease6 = guest.node("ipam", "leases")
     addresses = [
         (link["ifname"], address["local"], address["prefixlen"]) for link in links for address in link["addr_info"]
     ]
     assert addresses == [("eth0", lease["address"], 24)]
-    assert [lease["address"]] == guest.row["addresses"]
+    assert [lease["address"], lease6["address"]] == guest.row["addresses"]
+    ipv6 = guest.run("ip -6 address show scope global; ip -6 route show default")
+    assert ("fd00:78::10/64" in ipv6, "via fe80::1" in ipv6) == (True, True)
     assert [guest.run("cat /sys/class/net/eth0/address")] == guest.row["macs"]
     (route,) = json.loads(guest.run("ip -j route show default"))
     assert (route["gateway"], route["dev"]) == (GATEWAY, "eth0")
@@ -146,7 +149,7 @@ def test_other_distributions_use_same_gateway(guest: Guest) -> None:
 
 
 def test_only_given_ssh_keys_can_log_in(guest: Guest, keys: dict[str, tuple[Path, str]]) -> None:
-    (address,) = guest.row["addresses"]  # type: ignore[misc]
+    address, _ = guest.row["addresses"]  # type: ignore[misc]
     accepted = [name for name, (key, _) in keys.items() if ssh(guest.node.host, key, address, "true").returncode == 0]
     assert accepted == ["option", "user-data"]
 

@@ -1,3 +1,6 @@
+CREATE TABLE announcement (
+  vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE ca (
   generation INTEGER PRIMARY KEY, certificate TEXT NOT NULL, sealed_key TEXT NOT NULL, sealed_cluster_key TEXT NOT NULL,
   phase TEXT NOT NULL CHECK (phase IN ('offered', 'used', 'old')), born_index INTEGER NOT NULL, at_ms INTEGER NOT NULL
@@ -54,6 +57,13 @@ CREATE TABLE event_anchor (
   one INTEGER PRIMARY KEY CHECK (one = 1), log_index INTEGER NOT NULL, n INTEGER NOT NULL, chain BLOB NOT NULL,
   events INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE firewall (
+  vm TEXT PRIMARY KEY, revision INTEGER NOT NULL, policy TEXT NOT NULL, previous TEXT NOT NULL,
+  expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE firewall_found (
+  vm TEXT PRIMARY KEY, node TEXT NOT NULL, revision INTEGER NOT NULL, problem TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE ha_decision (
   number INTEGER PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, node TEXT NOT NULL,
   standby TEXT NOT NULL, action TEXT NOT NULL, reason TEXT NOT NULL, facts TEXT NOT NULL,
@@ -96,6 +106,18 @@ CREATE TABLE "lease" (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_order ON lease (address, mac);
 CREATE INDEX lease_vm ON lease (vm, nic);
+CREATE TABLE lease6 (
+  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT PRIMARY KEY, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (network, number), UNIQUE (text, network)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX lease6_vm ON lease6 (vm, nic);
+CREATE TABLE lease_history (
+  id TEXT PRIMARY KEY, text TEXT NOT NULL, mac TEXT NOT NULL, network_name TEXT NOT NULL, vm TEXT NOT NULL,
+  vm_name TEXT NOT NULL, project TEXT NOT NULL, external_id TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  until_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX lease_history_end ON lease_history (until_ms, id);
+CREATE INDEX lease_history_text ON lease_history (text);
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, incarnation TEXT NOT NULL, feature_level INTEGER NOT NULL, event_chain BLOB NOT NULL
@@ -114,20 +136,23 @@ CREATE TABLE member_trust (
 CREATE TABLE migration (
   room TEXT NOT NULL, number INTEGER NOT NULL, checksum TEXT NOT NULL, PRIMARY KEY (room, number)
 ) STRICT, WITHOUT ROWID;
-CREATE TRIGGER network_problem_gone AFTER DELETE ON network BEGIN
+CREATE TRIGGER network_gone AFTER DELETE ON network BEGIN
   DELETE FROM network_problem WHERE network = old.id;
+  DELETE FROM reservation WHERE network = old.id;
+END;
+CREATE TRIGGER pin_network_deleted AFTER DELETE ON network BEGIN
+  DELETE FROM pin WHERE network = old.id;
 END;
 CREATE TABLE network (
-  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL
-  CHECK (kind IN ('nat', 'bridge')), bridge TEXT NOT NULL UNIQUE, cidr TEXT NOT NULL, gateway TEXT NOT NULL,
-  range_start INTEGER NOT NULL, range_end INTEGER NOT NULL, dns TEXT NOT NULL, mtu INTEGER NOT NULL
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  bridge TEXT NOT NULL UNIQUE, cidr TEXT NOT NULL, gateway TEXT NOT NULL, range_start INTEGER NOT NULL,
+  range_end INTEGER NOT NULL, dns TEXT NOT NULL, mtu INTEGER NOT NULL, number INTEGER NOT NULL UNIQUE,
+  vlan INTEGER NOT NULL, addresses TEXT NOT NULL, cidr6 TEXT NOT NULL, gateway6 TEXT NOT NULL, slaac INTEGER NOT NULL,
+  node TEXT NOT NULL, project TEXT NOT NULL, firewall TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE network_problem (
   network TEXT NOT NULL, node TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, node)
 ) STRICT, WITHOUT ROWID;
-CREATE TRIGGER network_problem_node_gone AFTER DELETE ON node BEGIN
-  DELETE FROM network_problem WHERE node = old.id;
-END;
 CREATE TABLE node (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, hostname TEXT NOT NULL,
   cpus INTEGER NOT NULL, cpu_model TEXT NOT NULL, memory_bytes INTEGER NOT NULL, reserve_bytes INTEGER NOT NULL,
@@ -156,6 +181,16 @@ CREATE TABLE operation (
 CREATE INDEX operation_ended ON operation (finished_at_ms, id) WHERE finished_at_ms IS NOT NULL;
 CREATE INDEX operation_order ON operation (created_index, id);
 CREATE INDEX operation_subject ON operation (subject_id, state);
+CREATE TRIGGER pin_deleted AFTER DELETE ON pin BEGIN
+  DELETE FROM pin_violation WHERE pin = old.id;
+END;
+CREATE TABLE pin (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, network TEXT NOT NULL, address TEXT NOT NULL, macs TEXT NOT NULL,
+  UNIQUE (network, address)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE pin_violation (
+  pin TEXT NOT NULL, node TEXT NOT NULL, port TEXT NOT NULL, mac TEXT NOT NULL, PRIMARY KEY (pin, node, port, mac)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE placement (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, generation INTEGER NOT NULL, reasons TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -226,9 +261,20 @@ CREATE TABLE request (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX request_age ON request (at_ms);
 CREATE UNIQUE INDEX request_key ON request (actor, key) WHERE key IS NOT NULL;
+CREATE TABLE reservation (
+  network TEXT NOT NULL, text TEXT NOT NULL, created_index INTEGER NOT NULL, mac TEXT NOT NULL, note TEXT NOT NULL,
+  at_ms INTEGER NOT NULL, PRIMARY KEY (network, text)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE security_group (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, rules TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE security_group_use (
+  name TEXT NOT NULL, vm TEXT NOT NULL, is_member INTEGER NOT NULL, PRIMARY KEY (name, vm)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX security_group_use_vm ON security_group_use (vm);
 CREATE TABLE session (
   token_hash TEXT PRIMARY KEY, user TEXT NOT NULL REFERENCES user (id), address TEXT NOT NULL,
   created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL
@@ -254,6 +300,14 @@ CREATE TABLE user (
   password_hash TEXT NOT NULL, must_change INTEGER NOT NULL, disabled INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX user_order ON user (created_index, id);
+CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM announcement WHERE vm = old.id;
+END;
+CREATE TRIGGER firewall_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM firewall WHERE vm = old.id;
+  DELETE FROM firewall_found WHERE vm = old.id;
+  DELETE FROM security_group_use WHERE vm = old.id;
+END;
 CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
   DELETE FROM vm_migration WHERE vm = old.id;
 END;

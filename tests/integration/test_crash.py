@@ -25,6 +25,7 @@ from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
 from tests.integration.test_migration import MIGRATION_FAILPOINTS
+from tests.integration.test_networks import NETWORK_FAILPOINTS
 from tests.integration.test_recover import RECOVERY_FAILPOINTS
 from tests.integration.test_replicas import REPLICA_FAILPOINTS
 from tests.integration.test_two_nodes import COPY_FAILPOINTS
@@ -79,6 +80,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
     other_failpoints = (
         *REAL_VOLUME,
         *REPLICA_FAILPOINTS,
+        *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,

@@ -20,13 +20,23 @@ from tests.support.node_processes import REPO, Node, create_qcow2
 AVAILABLE = r"""
 girginosvm vm list
 girginosvm net pool add --name pub-eu --cidr 49.12.158.176/29 \
-  --gateway 49.12.158.177 --vlan 0 --bridge br-vsw
+  --gateway 49.12.158.177 --vlan 4001 --bridge br-vsw
 girginosvm vm create --name web01 --image almalinux-10 \
   --vcpu 4 --memory 8192 --disk 80 --network br-vsw
 girginosvm vm show web01
 girginosvm vm migrate web01 --target node-b.local --detect-zeroes
 girginosvm net list
 girginosvm ipam leases
+girginosvm ipam sync                 # reconcile reservations
+girginosvm ipam repair --dry-run
+girginosvm net arp-flush --vm web01   # cluster-wide GARP burst
+girginosvm fw show   web01
+girginosvm fw set    web01 --file <(echo '{"rules": [{"protocol": "tcp", "ports": "22"}]}')
+girginosvm fw apply  web01
+girginosvm fw preset web01 --name web      # web / db / ssh-only / locked
+girginosvm arpguard status
+girginosvm arpguard pin    --bridge br-vsw --ip 49.12.158.177 --mac aa:bb:cc:dd:ee:ff --force
+girginosvm arpguard unpin  --bridge br-vsw --ip 49.12.158.177
 girginosvm vm stop     web01 --graceful
 girginosvm vm start    web01
 girginosvm vm reboot   web01
@@ -63,7 +73,6 @@ EXPECTED_FAILURES = {
 }
 PLANNED = r"""
 girginosvm vm snapshot create web01 --name pre-upgrade
-girginosvm ipam repair --dry-run
 girginosvm-center backup run     --destination s3-prod
 girginosvm update check
 girginosvm schedule add  web01 --action stop --cron "0 22 * * *"

@@ -287,7 +287,8 @@ def test_refusal_without_leader_is_translated(open_page: Any, daemon: Any, page_
     assert all("503" in error for error in page_errors)
 
 
-def test_network_form_has_no_vlan_field(open_page: Any) -> None:
+def test_network_form_shows_vlan_and_folds_rare_fields(open_page: Any) -> None:
     page = open_page("#/network/new")
     assert page.locator("#f-bridge").count() == 1
-    assert page.locator("#f-vlan").count() == 0
+    assert page.locator("#f-vlan").is_visible()
+    assert page.locator("#f-cidr6").is_hidden()

@@ -20,6 +20,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import Controller
 from girginosvm.features.context import NodeContext
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.image.reconciler import ImageReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.reconciler import NodeReconciler
@@ -138,6 +139,7 @@ class Node:
             NodeReconciler(context, "h1"),
             StorageReconciler(context),
             NetworkReconciler(context),
+            FirewallReconciler(context),
             ImageReconciler(context),
             VmReconciler(context),
         )

@@ -21,7 +21,8 @@ def check(page: Any, name: str) -> list[str]:
     (HERE / "shots").mkdir(exist_ok=True)
     page.screenshot(path=str(HERE / "shots" / f"{name}.png"))
     # Through the debugger, as the content security policy allows no other scripts.
-    page.evaluate(AXE.read_text(encoding="utf-8"))
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(AXE.read_text(encoding="utf-8"))
     report = page.evaluate("axe.run(document, {resultTypes: ['violations']})")
     violations = [f"{name}: {rule['id']}: {rule['nodes'][0]['html'][:160]}" for rule in report["violations"]]
     if page.evaluate("document.documentElement.scrollWidth > innerWidth"):

@@ -200,6 +200,9 @@ def sample_rows(vm_count: int, node_count: int = 3) -> dict[str, dict[str, Any]]
                 ],
             }
         ],
+        "reservations": [],
+        "arpguard": [],
+        "security-groups": [],
         "leases": [
             {
                 "id": "10.0.3.7",

@@ -118,3 +118,19 @@ class ReconcilerHarness:
         self.reported.set()
         self.on_report()
         return value
+
+
+class _CollectingQueue(dict):
+    def active(self) -> frozenset[str]:
+        return frozenset()
+
+    submit = keep_running = dict.__setitem__
+
+
+async def run_round(reconciler: Reconciler) -> None:
+    """Run one round, and then its tasks, except those that wait for events."""
+    queue = _CollectingQueue()
+    await reconciler.reconcile(queue)
+    for subject, work in queue.items():
+        if subject not in ("events", "solicitations"):
+            await work()

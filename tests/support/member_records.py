@@ -14,9 +14,9 @@ VM_ID = "33333333-2222-4333-8444-555555555555"
 VM_MAC, VM_ADDRESS = "52:54:00:00:00:07", "192.168.196.77"
 
 
-def add_member(engine: Engine, member: str, name: str) -> None:
+def add_member(engine: Engine, member: str, name: str, host: str = "") -> None:
     """Let a node report itself as a member. Its addresses follow from the first digit of its id."""
-    host = f"192.0.2.{member[0]}"
+    host = host or f"192.0.2.{member[0]}"
     engine.run(ReportMember(member=member, name=name, address=f"{host}:1995", api=f"{host}:1996"), node=member)
     engine.run(ReportNode(node=member, name=name, facts=FACTS), node=member)
 

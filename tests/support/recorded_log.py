@@ -53,6 +53,7 @@ from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, Repor
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
+from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_replicas import record_replicas
 
 TAGS = tuple("abcdefgh")
@@ -68,6 +69,7 @@ def record_log(engine: Engine) -> None:
         record_storage,
         record_networks,
         record_images,
+        record_hosting_networks,
         record_vms,
         record_nodes,
         record_migrations,

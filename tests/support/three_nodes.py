@@ -16,6 +16,7 @@ from girginosvm.core.errors import Unavailable
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.daemon.agent.controllers import Controller
 from girginosvm.features.cluster.commands import InitCluster
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.image.reconciler import ImageReconciler
 from girginosvm.features.image.service import file_name
@@ -120,6 +121,7 @@ class ThreeNodes:
                     NodeReconciler(harness.context, name),
                     StorageReconciler(harness.context),
                     NetworkReconciler(harness.context),
+                    FirewallReconciler(harness.context),
                     ImageReconciler(harness.context),
                     VmReconciler(harness.context),
                 )

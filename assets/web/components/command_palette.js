@@ -127,6 +127,8 @@ function findEntries(text, pages) {
     ["image.pull", "images", "new"],
     ["image.upload", "images", "upload"],
     ["network.create", "network", "new"],
+    ["vpc.create", "network", "vpc", "new"],
+    ["sg.create", "network", "groups", "new"],
     ["pool.create", "storage", "new"],
     ["user.create", "settings", "users", "new"],
     ["token.create", "settings", "tokens", "new"],

@@ -10,12 +10,12 @@ export const fact = (name, value, note = "") =>
     ? [h("dt", {}, name), h("dd", {}, value, note && h("span", { class: "muted" }, " · ", note))]
     : [];
 
-/** A titled list; `none`: the text for an empty one. */
-export function section(title, lines, emptyText = "") {
+/** A titled list; `emptyText`: the text for an empty one; `button` stands beside the title. */
+export function section(title, lines, emptyText = "", button = "") {
   return h(
     "section",
     { class: "section" },
-    h("div", { class: "section-head" }, h("h3", {}, title)),
+    h("div", { class: button ? "section-head with-button" : "section-head" }, h("h3", {}, title), button),
     lines.length ? h("ul", { class: "lines" }, lines) : h("p", { class: "muted pad" }, emptyText),
   );
 }
@@ -45,6 +45,14 @@ export function detailHeading(visit, back, title) {
       ),
     ),
   ];
+}
+
+/** Replace the children. If a button or link among them has the focus, its new copy gets it. */
+function replaceKeepingFocus(parent, children) {
+  const focused = parent.contains(document.activeElement) && document.activeElement;
+  parent.replaceChildren(...children);
+  if (!focused) return;
+  [...parent.querySelectorAll("a, button")].find((copy) => copy.isEqualNode(focused))?.focus({ preventScroll: true });
 }
 
 /**
@@ -87,7 +95,7 @@ export function detailPanel(
         h("div", { class: "btns" }, actions?.(row, visit) ?? []),
       );
     drawnRow = row;
-    main.replaceChildren(...body(row).flat().filter(Boolean));
+    replaceKeepingFocus(main, body(row).flat().filter(Boolean));
     dispatchEvent(new Event("crumbs"));
   }
 

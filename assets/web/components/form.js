@@ -35,34 +35,45 @@ function groupFields(properties, groups) {
 /**
  * `consequences`: notes by field name: (value, all values) -> text; `placeholders`: likewise, for empty fields.
  * `preset`: initial values by field name; `without`: fields to leave out. `onChange(values)` is called after each
- * change. Returns {element, values(), showErrors(list), focus(), …}.
+ * change. `overrides`: replaced parts of the schema, by field name. `folded`: groups under "More options".
+ * Returns {element, values(), showErrors(list), focus(), …}.
  */
 export function form(
   schema,
-  { groups, consequences = {}, placeholders = {}, onChange = () => {}, preset = {}, without = [] },
+  {
+    groups,
+    consequences = {},
+    placeholders = {},
+    onChange = () => {},
+    preset = {},
+    without = [],
+    overrides = {},
+    folded = [],
+  },
 ) {
   const root = schema;
   const properties = Object.fromEntries(
     Object.entries(resolveSchema(schema, root).properties)
       .filter(([name]) => !without.includes(name))
-      .map(([name, property]) => [name, resolveSchema(property, root)]),
+      .map(([name, property]) => [name, { ...resolveSchema(property, root), ...overrides[name] }]),
   );
   const required = (resolveSchema(schema, root).required ?? []).filter((name) => !without.includes(name));
   const fields = new Map();
   const summary = h("div", { class: "form-error", role: "alert", hidden: true });
-  const element = h(
-    "div",
-    { class: "form" },
-    summary,
-    groupFields(properties, groups).map(([group, members]) =>
-      h(
-        "fieldset",
-        {},
-        h("legend", {}, findText(`group.${group}`) ?? group),
-        members.map(([name, property]) => row(name, property)),
-      ),
-    ),
-  );
+  const fieldsets = (areFolded) =>
+    groupFields(properties, [...groups, ...folded])
+      .filter(([group]) => folded.includes(group) === areFolded)
+      .map(([group, members]) =>
+        h(
+          "fieldset",
+          {},
+          h("legend", {}, findText(`group.${group}`) ?? group),
+          members.map(([name, property]) => row(name, property)),
+        ),
+      );
+  const visible = fieldsets(false);
+  const more = folded.length ? h("details", {}, h("summary", {}, t("form.more")), fieldsets(true)) : null;
+  const element = h("div", { class: "form" }, summary, visible, more);
 
   function row(name, property) {
     const control = controlOf(name, property, required.includes(name), () => {
@@ -145,6 +156,7 @@ export function form(
     if (!field) return;
     field.error.lastChild.textContent = detail;
     field.error.hidden = false;
+    if (more?.contains(field.input)) more.open = true;
     field.input.setAttribute("aria-invalid", "true");
   }
 
@@ -278,7 +290,7 @@ function referenceControl(attributes, schema, kind) {
       row.name,
       [row.name, row.version || row.cidr || row.path].filter(Boolean).join(" · "),
     ]);
-    if (schema.default === "") texts.unshift(["", t("form.any")]);
+    if (schema.default === "") texts.unshift(["", t(schema["x-form"]?.empty ?? "form.any")]);
     control.input.replaceChildren(...texts.map(([name, text]) => h("option", { value: name }, text)));
     if (rows.some((row) => row.name === value)) control.input.value = value;
     if (control.input.value === control.preferred) control.preferred = "";

@@ -268,7 +268,7 @@ export function listPage({
   }
 
   function drawLinks() {
-    const counts = links.map(({ count }) => rowsOf(count).size);
+    const counts = links.map(({ count }) => count && rowsOf(count).size);
     if (!links.length || linkTabs.dataset.fingerprint === String(counts)) return;
     linkTabs.dataset.fingerprint = String(counts);
     linkTabs.replaceChildren(
@@ -277,7 +277,7 @@ export function listPage({
           "a",
           { class: "tab", href: link.address, "aria-current": link.isCurrent ? "page" : null },
           link.text,
-          h("span", { class: "count" }, number(counts[n])),
+          link.count && h("span", { class: "count" }, number(counts[n])),
         ),
       ),
     );
@@ -351,7 +351,7 @@ export function listPage({
   const subscriptions = [
     watch(kind, draw),
     ...subscribeTo.map((subscribe) => subscribe(() => draw(new Set()))),
-    ...links.filter(({ count }) => count !== kind).map(({ count }) => watch(count, drawLinks)),
+    ...links.filter(({ count }) => count && count !== kind).map(({ count }) => watch(count, drawLinks)),
   ];
   draw();
   drawLinks();

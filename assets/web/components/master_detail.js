@@ -2,6 +2,9 @@
 import { currentPlace, go, to } from "../router.js";
 import { h } from "./dom.js";
 
+// Parts of an address that are not the id of a row.
+const OTHER_PAGES = ["new", "upload", "kept", "groups", "history", "vpc"];
+
 /**
  * `pageName`: first part of the address; `rest`: its other parts. `list`: a `listPage`. `detailOf(id, visit)`:
  * {element, name(), show(tab), end()}.
@@ -39,7 +42,7 @@ export function masterDetail({ pageName, title, list, detailOf, rest }) {
       return [[title, to(pageName)], ...(detail ? [[detail.name(), ""]] : [])];
     },
     stay(name, nextRest) {
-      if (name !== pageName || ["new", "upload", "kept"].includes(nextRest[0])) return false;
+      if (name !== pageName || OTHER_PAGES.includes(nextRest[0])) return false;
       list.applyQuery();
       show(nextRest);
       return true;

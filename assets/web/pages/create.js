@@ -73,9 +73,14 @@ const FIELD_NOTES = {
       ? [boldText(bytes(pool.largest_disk_bytes)), ` ${t("fate.pool")}`]
       : [boldText(bytes(available)), ` ${t("fate.pool.node", { node })}`];
   },
+  firewall(preset, values) {
+    const inherited = preset === "auto" && findByName("networks", values.network)?.firewall;
+    return inherited && [`${t("fate.firewall")} `, boldText(t(`option.${inherited}`))];
+  },
   network(name) {
     const net = findByName("networks", name);
-    if (net && !net.cidr) return t("fate.network.none");
+    if (net && !net.cidr) return net.cidr6 ? t("fate.network.ipv6", net) : t("fate.network.none");
+    if (net?.addresses?.length) return [boldText(number(net.free)), ` ${t("fate.network.single")}`];
     return (
       net && [boldText(number(net.free)), ` ${t("fate.network", { cidr: net.cidr, gateway: net.gateway || "–" })}`]
     );
@@ -95,7 +100,9 @@ async function offerMirrorImages(fields) {
   }
 }
 
-// The forms at `#/<page>/new` and `#/settings/<key>/new`. `done(answer)`: the address to open afterwards. `start`:
+const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
+
+// The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer)`: the address to open afterwards. `start`:
 // initial values that differ from the defaults of the API.
 const FORMS = {
   machines: {
@@ -127,7 +134,35 @@ const FORMS = {
     path: "/v1/networks",
     title: "network.create",
     groups: ["network"],
-    without: ["vlan"],
+    folded: ["addresses", "ipv6", "use"],
+    overrides: {
+      ...inGroup("addresses", "range_start", "range_end", "dns", "addresses"),
+      ...inGroup("ipv6", "cidr6", "gateway6", "slaac"),
+      ...inGroup("use", "mtu"),
+      kind: { enum: ["bridge", "nat", "routed"] },
+      node: { "x-form": { group: "use", hint: "network-node", empty: "net.all-nodes" } },
+      project: { "x-form": { group: "use", hint: "network-project" } },
+      firewall: { "x-form": { group: "use", hint: "network-firewall" } },
+    },
+    needs: ["networks", "nodes"],
+    list: "networks",
+    button: "create.name",
+    done: () => to("network"),
+  },
+  vpc: {
+    action: "CreateVpc",
+    method: "POST",
+    path: "/v1/vpcs",
+    title: "vpc.create",
+    groups: ["network"],
+    folded: ["use"],
+    overrides: {
+      ...inGroup("use", "dns"),
+      cidr: { "x-form": { hint: "vpc-cidr" } },
+      project: { "x-form": { hint: "vpc-project" } },
+      cidr6: { "x-form": { group: "use", hint: "vpc-cidr6" } },
+      mtu: { "x-form": { group: "use", hint: "vpc-mtu" } },
+    },
     needs: ["networks"],
     list: "networks",
     button: "create.name",
@@ -171,7 +206,7 @@ const FORMS = {
     },
   },
 };
-const PAGE_OF_FORM = { users: "settings", tokens: "settings" };
+const PAGE_OF_FORM = { users: "settings", tokens: "settings", vpc: "network" };
 
 const PLACEMENT_FIELDS = [
   "image",
@@ -179,6 +214,7 @@ const PLACEMENT_FIELDS = [
   "disk_gb",
   "pool",
   "firmware",
+  "network",
   "project",
   "node",
   "anti_affinity",
@@ -332,7 +368,8 @@ function drawForm(element, definition, pageName, schema) {
   let fields = null;
   fields = form(schema, {
     groups: definition.groups,
-    without: definition.without,
+    folded: definition.folded,
+    overrides: definition.overrides,
     consequences: FIELD_NOTES,
     placeholders: PLACEHOLDERS,
     preset: { ...definition.start, ...Object.fromEntries(currentPlace().query) },

@@ -81,11 +81,25 @@ export function removeNetwork(net, onDone) {
         "nodes",
         net.bridge,
         t("net.rm.bridge"),
-        t(net.kind === "nat" ? "fate.removed" : "fate.stays"),
-        net.kind !== "nat",
+        t(net.kind !== "bridge" ? "fate.removed" : "fate.stays"),
+        net.kind === "bridge",
       ],
     ],
     note: net.leased ? t("net.rm.used", { n: number(net.leased) }) : "",
+  });
+}
+
+/** Delete a security group with its rules. */
+export function removeSecurityGroup(group, onDone) {
+  confirmRemoval({
+    row: group,
+    key: "sg.rm",
+    path: `/v1/security-groups/${encodeURIComponent(group.id)}`,
+    cli: "girginosvm fw group rm",
+    lists: ["groups"],
+    onDone,
+    lines: [["filter", group.name, "", t("fate.removed")]],
+    note: group.vms.length ? t("sg.rm.used", { names: shortNames(group.vms.map((name) => ({ name }))) }) : "",
   });
 }
 

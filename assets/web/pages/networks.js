@@ -1,30 +1,25 @@
-// Networks: bridges, and their assigned addresses.
-import { fact, section } from "../components/detail_panel.js";
+// Networks: the list, and the details of one.
+import { fact } from "../components/detail_panel.js";
 import { withDocumentation } from "../components/documentation_link.js";
 import { h } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
 import { column, nameColumn, resourcePage } from "../components/resource_page.js";
-import { time } from "../components/time.js";
 import { writeButton } from "../components/write_buttons.js";
 import { number, t } from "../i18n.js";
 import { isAllowed } from "../permissions.js";
 import { to } from "../router.js";
-import { rowsOf } from "../store.js";
+import { arpGuardSection } from "./arp_guard.js";
 import { removeNetwork } from "./delete_dialogs.js";
+import { addressSections } from "./network_addresses.js";
+import { networkTabs } from "./network_tabs.js";
 
-function leaseLine(lease) {
-  return h(
-    "li",
-    {},
-    h("span", { class: "num" }, lease.address),
-    h("a", { class: "strong clip", href: to("machines", lease.vm_id) }, lease.vm),
-    h("span", { class: "muted mono hide-narrow" }, lease.mac),
-    h("span", { class: "end" }, time(lease.since)),
-  );
-}
+const kindText = (net) => (net.vlan ? `VLAN ${net.vlan}` : t(`kind.${net.kind}`));
+const subnetText = ({ addresses = [], cidr, cidr6 }) =>
+  addresses.length > 1 ? `${addresses[0]} +${number(addresses.length - 1)}` : cidr || cidr6;
+const scopeText = (net) => [net.project, net.node && t("on-node", net)].filter(Boolean).join(" · ");
+const presetText = (net) => t(`preset.${net.firewall ?? "open"}`);
 
 function networkDetails(net) {
-  const leases = [...rowsOf("leases").values()].filter((lease) => lease.network === net.name);
   return [
     net.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, net.problem))),
     h(
@@ -32,14 +27,23 @@ function networkDetails(net) {
       { class: "facts" },
       fact(t("col.kind"), t(`option.${net.kind}`)),
       fact(t("col.bridge"), net.bridge),
-      fact(t("col.range"), net.cidr, net.range_start && `${net.range_start} – ${net.range_end}`),
+      fact(t("field.vlan"), net.vlan || ""),
+      net.addresses?.length
+        ? fact(t("field.addresses"), net.addresses.join(", "))
+        : fact(t("col.range"), net.cidr, net.range_start && `${net.range_start} – ${net.range_end}`),
       fact(t("col.gateway"), net.gateway),
+      fact(t("group.ipv6"), net.cidr6 || t(net.cidr ? "net.ipv6.dropped" : "net.ipv6.passes"), net.slaac && "SLAAC"),
+      fact(t("field.gateway6"), net.gateway6),
+      fact(t("col.node"), net.node || t("net.all-nodes")),
+      fact(t("col.project"), net.project || t("net.all-projects")),
+      fact(t("field.firewall"), presetText(net), t("net.preset")),
       fact(t("field.dns"), (net.dns ?? []).join(", ")),
       fact(t("field.mtu"), net.mtu),
       net.cidr && fact(t("col.free"), number(net.free)),
       fact(t("fact.id"), h("span", { class: "mono" }, net.id)),
     ),
-    section(t("net.leases"), leases.map(leaseLine), t(net.cidr ? "net.no-leases" : "net.unmanaged")),
+    arpGuardSection(net),
+    addressSections(net),
   ];
 }
 
@@ -58,19 +62,23 @@ export const networksPage = (rest) =>
           to("network", "new"),
         ),
       create: { text: t("network.create"), short: t("create"), address: to("network", "new") },
+      secondary: { text: t("vpc.create"), short: t("vpc.create"), address: to("network", "vpc", "new") },
+      links: networkTabs("networks"),
       columns: [
         nameColumn(),
-        column("kind", "col.kind", (net) => t(`kind.${net.kind}`), { class: "k-state" }),
-        column("cidr", "col.range", (net) => net.cidr || "–", { class: "k-a" }),
-        column("gateway", "col.gateway", (net) => net.gateway || "–"),
+        column("kind", "col.kind", kindText, { class: "k-state" }),
+        column("cidr", "col.range", (net) => subnetText(net) || "–", { class: "k-a" }),
+        column("cidr6", "group.ipv6", (net) => net.cidr6 || "–", { class: "p4" }),
         column("bridge", "col.bridge", (net) => net.bridge, { class: "p2" }),
+        column("scope", "net.scope", (net) => scopeText(net) || "–", { class: "p4", value: scopeText }),
+        column("firewall", "field.firewall", presetText, { class: "p3" }),
         column("leased", "col.leased", (net) => number(net.leased), { class: "num" }),
         column("free", "col.free", (net) => (net.cidr ? number(net.free) : "–"), { class: "num k-b labelled" }),
       ],
     },
     detail: {
-      alsoWatch: ["leases"],
-      subtitle: (net) => [t(`kind.${net.kind}`), net.cidr].filter(Boolean).join(" · "),
+      alsoWatch: ["leases", "reservations", "pins"],
+      subtitle: (net) => [kindText(net), subnetText(net)].filter(Boolean).join(" · "),
       actions: (net, visit) => [
         isAllowed("vm.create") &&
           h(

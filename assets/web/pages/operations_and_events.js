@@ -34,13 +34,22 @@ const detailElement = (operation) =>
 const exactTime = (text) => [dateTime(text), " · ", time(text)];
 
 // Pages of the objects that operations and events are about, if they still exist.
-const PAGES = { vm: ["vms", "machines"], image: ["images", "images"], network: ["networks", "network"] };
+const PAGES = {
+  vm: ["vms", "machines"],
+  firewall: ["vms", "machines", "firewall"],
+  address: ["vms", "machines", "network"],
+  image: ["images", "images"],
+  network: ["networks", "network"],
+};
+
+// The subject of an operation on a part of a VM is "VMID/part".
+const objectId = (row) => row.subject_id.split("/")[0];
 
 /** The object as a link, if it still exists. */
-function subjectLink({ noun, subject_id: id }, name) {
-  const [kind, page] = PAGES[noun] ?? [];
-  const row = kind && rowsOf(kind).get(id);
-  return row ? h("a", { class: "link", href: to(page, id) }, row.name) : name;
+function subjectLink(subject, name) {
+  const [kind, page, ...tab] = PAGES[subject.noun] ?? [];
+  const row = kind && rowsOf(kind).get(objectId(subject));
+  return row ? h("a", { class: "link", href: to(page, row.id, ...tab) }, row.name) : name;
 }
 
 /** The events of an operation's object while the operation ran: its steps. */
@@ -52,7 +61,7 @@ function stepsSection(operation) {
     h("div", { class: "section-head" }, h("h3", {}, t("sec.steps"))),
     list,
   );
-  const filter = `subject_id=${operation.subject_id},at>=${operation.created_at}`;
+  const filter = `subject_id=${objectId(operation)},at>=${operation.created_at}`;
   fetchAll("/v1/events", { filter, sort: "index", limit: String(MAX_STEPS) }).then(
     (events) => {
       const steps = events.filter((event) => !operation.finished_at || event.at <= operation.finished_at);

@@ -13,10 +13,11 @@ import { loadState, rowsOf, watch, watchStream } from "../store.js";
 import { serialOutput } from "./serial.js";
 import * as power from "./vm_actions.js";
 import { failoverFingerprint } from "./vm_failover.js";
+import { firewallTab } from "./vm_firewall.js";
 import { replicaFingerprint } from "./vm_replicas.js";
 import { disksTab, eventsTab, networkTab, summaryTab } from "./vm_tabs.js";
 
-const TABS = ["summary", "serial", "disks", "network", "history"];
+const TABS = ["summary", "serial", "disks", "network", "firewall", "history"];
 // False until the nodes are loaded, so that in a cluster an open menu does not change when they arrive.
 const isOnlyNode = () => rowsOf("nodes").size === 1;
 const visibleTabs = () => TABS.filter((tab) => tab !== "serial" || isAllowed("vm.console"));
@@ -27,6 +28,7 @@ export function vmDetail(id, visit) {
   let details = null;
   let tab = "summary";
   let view = null;
+  let firewall = null; // kept while other tabs are open, with its unsaved edits
   let loadProblem = null;
   let requestCount = 0;
   const head = h("div", { class: "detail-head" });
@@ -102,8 +104,12 @@ export function vmDetail(id, visit) {
         ),
       ),
     );
+    // In a narrow window not all tabs fit.
+    tabs.scrollLeft = tabs.querySelector("[aria-current]").offsetLeft - tabs.clientWidth / 2;
     const drawTab = { summary: summaryTab, disks: disksTab, network: networkTab }[tab];
     if (drawTab) body.replaceChildren(...drawTab(vm, details).filter(Boolean));
+    else if (tab === "firewall" && vm.ours === false)
+      body.replaceChildren(h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node })));
     // Before the VM was loaded, the body had other content.
     else if (view && view.element.parentNode !== body) body.replaceChildren(view.element);
     dispatchEvent(new Event("crumbs"));
@@ -129,6 +135,12 @@ export function vmDetail(id, visit) {
     tab = visibleTabs().includes(name) ? name : "summary";
     view?.end?.();
     view = tab === "serial" ? serialOutput(id) : tab === "history" ? eventsTab(id) : null;
+    if (tab === "firewall") {
+      firewall ??= firewallTab(id);
+      firewall.load();
+      view = { element: firewall.element };
+    }
+    element.classList.toggle("full-width", tab === "firewall");
     if (view) body.replaceChildren(view.element);
     draw();
   }
@@ -155,6 +167,7 @@ export function vmDetail(id, visit) {
     end() {
       stops.forEach((stop) => stop());
       view?.end?.();
+      firewall?.end();
     },
   };
 }

@@ -1,12 +1,16 @@
 // The tabs in the details of a VM.
 import { fact } from "../components/detail_panel.js";
 import { h, shape } from "../components/dom.js";
+import { smallButton } from "../components/fields.js";
+import { operationToast } from "../components/operation_toast.js";
 import { operationLine } from "../components/operations_drawer.js";
 import { operationProgress } from "../components/progress.js";
 import { actorText, eventElement, stateReason, translatedElement } from "../components/server_messages.js";
 import { isOnUnreachableNode, isStale, isWaiting, statusKind, statusText } from "../components/status.js";
 import { time } from "../components/time.js";
-import { fetchAll } from "../http.js";
+import { toast } from "../components/toast.js";
+import { writeButton } from "../components/write_buttons.js";
+import { fetchAll, send } from "../http.js";
 import { errorText, mebibytes, number, t, timeOfDay, translate } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, stream } from "../store.js";
@@ -170,13 +174,23 @@ export function disksTab(vm, details) {
   return rowsOf("replicas").has(vm.id) ? [copies, ...disks] : [...disks, copies];
 }
 
+function announceButton(vm) {
+  const announce = () =>
+    send("POST", `/v1/vms/${encodeURIComponent(vm.id)}/arp-flush`).then(
+      (answer) => operationToast(answer.operation, t("op.address.announce", { name: vm.name })),
+      (problem) => toast(problem.message, "fault"),
+    );
+  const button = writeButton(smallButton(t("nic.announce"), announce), "network.change");
+  return button && h("div", {}, button, h("p", { class: "muted small pad" }, t("nic.announce.say")));
+}
+
 /** The network interfaces. */
 export function networkTab(vm, details) {
   if (!details)
     return [h("p", { class: "muted" }, vm.ours === false ? t("verdict.foreign", { node: vm.node }) : t("loading"))];
   const since = (address) =>
     [...rowsOf("leases").values()].find((lease) => lease.address === address && lease.vm_id === vm.id)?.since;
-  return details.nics.length
+  const interfaces = details.nics.length
     ? details.nics.map((nic, n) =>
         h(
           "section",
@@ -190,16 +204,18 @@ export function networkTab(vm, details) {
           h(
             "dl",
             { class: "facts pad" },
-            fact(t("col.address"), nic.address || t("nic.none")),
+            fact(t("col.address"), nic.address || (!nic.address6 && t("nic.none"))),
+            fact(t("field.address6"), nic.address6),
             fact(t("nic.since"), since(nic.address) && time(since(nic.address))),
             fact("MAC", h("span", { class: "mono" }, nic.mac)),
             fact(t("col.bridge"), nic.bridge),
             fact(t("nic.tap"), nic.tap),
-            fact(t("nic.guard"), nic.address ? t("nic.guarded") : ""),
+            fact(t("nic.guard"), nic.address || nic.address6 ? t("nic.guarded") : ""),
           ),
         ),
       )
     : [h("p", { class: "muted" }, t("nic.no"))];
+  return [...interfaces, vm.state === "running" && details.nics.some((nic) => nic.network) && announceButton(vm)];
 }
 
 /** The events of a VM; `load()` updates them. */

@@ -309,7 +309,7 @@ class Agent:
         """Trigger the VM reconciler on every libvirt event, and the network reconciler, as taps change with the VMs."""
         async for event in context.host.domains.events():
             self._log.debug("host.event", vm=event.id, detail=event.detail)
-            for feature in ("vm", "network"):
+            for feature in ("vm", "network", "arpguard"):
                 self._controllers.trigger(feature)
 
     async def _close(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple, cast
 
 from girginosvm.core.access import Actor, Role
@@ -42,7 +43,6 @@ from girginosvm.features.image.commands import PullImage
 from girginosvm.features.membership.commands import DrainMember, SetLeaderPreference, UndrainMember
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.membership.service import api_address_of
-from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
@@ -288,11 +288,11 @@ def _node_proposer(executor: Executor, node_actor: Actor) -> Propose:
 
 def _register_preflight_checks(executor: Executor, context: NodeContext, leader_contact: LeaderContact) -> None:
     checks = executor.preflight_checks
+    checks |= {kind: partial(check, context) for kind, check in REGISTRY.handlers(Command).items()}
     checks[PullImage] = lambda command, actor: preflight.resolve_image(command, actor, context)
     checks[CreateVm] = preflight.check_user_data
     checks[SetCertificate] = lambda command, actor: preflight.read_certificate(command, actor, context)
     checks[OrderCertificate] = lambda command, actor: preflight.order_certificate(command, actor, context)
-    checks[AddNetwork] = lambda command, actor: preflight.add_network(command, actor, context)
     checks[AddPool] = lambda command, actor: preflight.add_pool(command, actor, context)
     checks[PrepareVm] = preflight.create_replicas
     checks[SetPassword] = check_new_password(context.read)

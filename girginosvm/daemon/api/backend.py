@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -39,6 +40,7 @@ from girginosvm.features.image.responses import MirrorImage, MirrorImages
 from girginosvm.features.membership.service import check_token_still_valid, membership_of
 from girginosvm.features.node.queries import ShowHealth
 from girginosvm.features.operation.queries import ShowOperation
+from girginosvm.features.registry import REGISTRY
 from girginosvm.http.backend import Caller, Result, Upload
 from girginosvm.hypervisor.storage.mirror_catalogue import list_images
 
@@ -121,6 +123,8 @@ class ApiBackend:
         self._auth = services.auth
         self._membership = services.membership
         self._handlers = request_handlers(services, context)
+        for kind, handler in REGISTRY.handlers(AgentRequest).items():
+            self._handlers[kind] = _without_key(partial(self._run_feature_handler, handler))
         self._uploads = uploads
         self._cluster = cluster
         self._deduplicator: RequestDeduplicator[Result] = RequestDeduplicator()
@@ -225,6 +229,12 @@ class ApiBackend:
                     await self._applied_index.wait_past(result.index)
         except TimeoutError:
             return None
+
+    async def _run_feature_handler(self, handler: Any, request: AgentRequest, caller: Caller) -> Result:
+        if caller.actor is None:
+            raise Unauthenticated("sign-in-needed", "sign-in required: the request has no token")
+        value = await handler(self._context, await self.authorize(request, caller.actor), caller.actor)
+        return Result(value=value, index=self._applied_index.index)
 
     @contextlib.contextmanager
     def _removal_hint(self) -> Iterator[None]:

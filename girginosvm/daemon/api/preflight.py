@@ -16,8 +16,6 @@ import msgspec
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, FieldError, Forbidden, NoQuorum, SafetyCheckFailed
-from girginosvm.core.host_types import BridgeSpec
-from girginosvm.core.networks import parse_network
 from girginosvm.core.ssh_keys import parse_authorized_keys
 from girginosvm.features.center import certificates
 from girginosvm.features.center.acme_commands import LETS_ENCRYPT, OrderCertificate, StoreAcmeAccount
@@ -27,9 +25,6 @@ from girginosvm.features.ha.commands import CreateReplicas, PrepareVm
 from girginosvm.features.image.commands import PullImage, RecordImage
 from girginosvm.features.membership import removal_preview
 from girginosvm.features.membership import service as members
-from girginosvm.features.network import service as networks
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.plan import find_conflicts
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.commands import AddPool
@@ -114,25 +109,6 @@ async def add_pool(command: AddPool, actor: Actor, context: NodeContext) -> Comm
         if reason := await asyncio.to_thread(pool_directory.unsuitable_reason, path, Path(context.settings.root)):
             raise Conflict("pool-unsuitable", reason, errors=(FieldError("/path", reason),))
     return command
-
-
-async def add_network(command: AddNetwork, actor: Actor, context: NodeContext) -> Command:
-    """Normalize a network's address range, and raise Conflict ``network-taken`` if this host cannot have the network.
-
-    The other nodes check their own host before they create the bridge. A joining node is not checked: it has the
-    network already.
-    """
-    cidr = str(parse_network(command.cidr)) if command.cidr else ""
-    if actor.kind != "node" and not context.settings.witness:
-        existing: tuple[BridgeSpec, ...] = await context.read(networks.bridge_specs)
-        bridge = BridgeSpec(command.bridge, cidr, command.gateway, command.kind == "nat", command.mtu)
-        bridges = context.host.bridges
-        problems = find_conflicts((*existing, bridge), await bridges.observe(), await bridges.uses())
-        overlap = await context.read(lambda reader: networks.find_overlap(reader, command.kind, cidr) if cidr else "")
-        # An overlap with another network is left to the state machine, whose error names that network.
-        if bridge.name in problems and not overlap:
-            raise Conflict("network-taken", f"{problems[bridge.name]} (on node {context.node_name})")
-    return msgspec.structs.replace(command, cidr=cidr)
 
 
 async def create_replicas(command: PrepareVm, _: Actor) -> Command:

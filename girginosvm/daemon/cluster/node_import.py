@@ -25,6 +25,8 @@ from girginosvm.features.membership.responses import (
     NodeInventory,
 )
 from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.network.definition import default_preset
+from girginosvm.features.network.service import all_networks
 from girginosvm.features.storage.commands import AddPool, ImportDisk
 from girginosvm.features.vm.node_import import ImportVm, vms_to_import
 from girginosvm.state.reader import Reader
@@ -61,7 +63,9 @@ def node_inventory(reader: Reader, node: str) -> NodeInventory:
             vm.name,
             vm.project,
             tuple(nic.mac for nic in vm.nics),
-            tuple((nic.network, nic.address) for nic in vm.nics if nic.network and nic.address),
+            tuple(
+                (nic.network, text) for nic in vm.nics for text in (nic.address, nic.address6) if nic.network and text
+            ),
             tuple(disk.path for disk in vm.disks if not disk.pool),
         )
         for vm in node_vms
@@ -70,8 +74,8 @@ def node_inventory(reader: Reader, node: str) -> NodeInventory:
     return NodeInventory(
         vms=vms,
         networks=tuple(
-            ImportedNetwork(row["name"], row["kind"], row["bridge"], row["cidr"], row["gateway"])
-            for row in reader.all("SELECT * FROM network ORDER BY name")
+            ImportedNetwork(*(row[name] for name in ImportedNetwork.__struct_fields__))
+            for row in all_networks(reader)
             if row["name"] in used_networks
         ),
         pools=tuple(ImportedPool(row["name"], row["path"]) for row in _select_pools(reader, node)),
@@ -88,11 +92,7 @@ def build_import_plan(reader: Reader, node: str, decrypt: Callable[[str], str], 
     used_networks = {nic.network for vm in vms for nic in vm.nics}
     plan = ImportPlan(
         pools=_pools_to_import(reader, node),
-        networks=tuple(
-            _add_network(row)
-            for row in reader.all("SELECT * FROM network ORDER BY name")
-            if row["name"] in used_networks
-        ),
+        networks=tuple(_add_network(row) for row in all_networks(reader) if row["name"] in used_networks),
         images=tuple(_record_image(row, node) for row in _select_images(reader, node)),
         vms=vms,
         previous_archive=archive,
@@ -112,17 +112,22 @@ def build_leave_plan(reader: Reader, node: str) -> bytes:
 
 
 def _add_network(row: Row) -> AddNetwork:
-    return AddNetwork(
+    command = AddNetwork(
         name=row["name"],
         bridge=row["bridge"],
         cidr=row["cidr"],
         gateway=row["gateway"],
         kind=row["kind"],
-        range_start=_format_ipv4(row["range_start"]),
-        range_end=_format_ipv4(row["range_end"]),
-        dns=tuple(filter(is_usable_name_server, msgspec.json.decode(row["dns"]))),
-        mtu=row["mtu"],
+        range_start="" if row["addresses"] else _format_ipv4(row["range_start"]),
+        range_end="" if row["addresses"] else _format_ipv4(row["range_end"]),
+        dns=tuple(text for text in msgspec.json.decode(row["dns"]) if ":" in text or is_usable_name_server(text)),
+        addresses=tuple(row["addresses"].split()),
+        slaac=bool(row["slaac"]),
+        **{name: row[name] for name in ("mtu", "vlan", "cidr6", "gateway6", "node", "project")},
     )
+    # A cluster at feature level 1 accepts only the default.
+    is_default = row["firewall"] == default_preset(row)
+    return command if is_default else msgspec.structs.replace(command, firewall=row["firewall"])
 
 
 def _record_image(row: Row, node: str) -> RecordImage:
@@ -216,7 +221,8 @@ async def import_node(
     if not path.exists():
         return
     import_plan = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan)
-    shared: tuple[_ImportCommand, ...] = (*import_plan.pools, *import_plan.networks)
+    networks = (msgspec.structs.replace(network, node=network.node and node) for network in import_plan.networks)
+    shared: tuple[_ImportCommand, ...] = (*import_plan.pools, *networks)
     for command in shared:
         await _propose_once(propose, command, log)
     for image in import_plan.images:

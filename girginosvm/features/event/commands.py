@@ -8,6 +8,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.messages import Message, event_text, message
 from girginosvm.features.event import service
+from girginosvm.features.network import service as networks
 from girginosvm.features.operation import service as operations
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.event_chain import PRUNED
@@ -44,6 +45,7 @@ class PruneHistory(Command, frozen=True, kw_only=True):
                 chain=pruned.hash_hex,
                 events=pruned.total_removed,
             )
+        networks.prune_history(tx, min(self.events_before_ms, latest_ms), service.PRUNE_BATCH)
         operation_count = operations.prune(tx, min(self.operations_before_ms, latest_ms), service.PRUNE_BATCH)
         if operation_count:
             text = event_text("operation.pruned", count=operation_count)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, SafetyCheckFailed
-from girginosvm.core.fields import field
+from girginosvm.core.fields import VmRef, field
 from girginosvm.core.messages import event_text
 from girginosvm.features.ha.failover import take_over
 from girginosvm.features.migration.disks import target_path
@@ -15,7 +15,6 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm.desired_state import VmRef
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx

@@ -10,7 +10,7 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import FieldError, Invalid, NotFound
-from girginosvm.core.fields import field
+from girginosvm.core.fields import VmRef, field
 from girginosvm.core.messages import Message, message
 from girginosvm.core.units import parse_duration_s
 from girginosvm.features.ha import responses
@@ -25,7 +25,6 @@ from girginosvm.features.ha.facts import (
 )
 from girginosvm.features.ha.policy import Policy, load_policy
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm.desired_state import VmRef
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

@@ -7,10 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import msgspec
+
 from girginosvm.features.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
 from girginosvm.features.membership.service import abandoned_join, lost_node_named
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.definition import LATER_COLUMNS
+from girginosvm.features.network.overlaps import PlannedNetwork, find_import_conflict
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -81,16 +86,21 @@ def _find_network_conflict(db: Reader | Tx, network: ImportedNetwork, inventory:
             owner = f"{bridge_owner['name']} ({bridge_owner['cidr'] or 'without addresses'})"
             return f"network {network.name} uses bridge {network.bridge}, and so does the cluster's network {owner}"
         earlier = inventory.networks[: inventory.networks.index(network)]
-        planned = tuple(networks.PlannedNetwork(other.name, other.kind, other.cidr) for other in earlier if other.cidr)
-        reason = networks.find_import_conflict(
-            db, networks.PlannedNetwork(network.name, network.kind, network.cidr), planned
-        )
+        reason = find_import_conflict(db, _planned(network), tuple(map(_planned, earlier)))
         return f"network {network.name} cannot be taken over: {reason}" if reason else ""
-    if (row["kind"], row["bridge"], row["cidr"]) == (network.kind, network.bridge, network.cidr):
+    in_cluster, on_node = _describe(LATER_COLUMNS | row), _describe(msgspec.structs.asdict(network))
+    if in_cluster == on_node:
         return ""
-    in_cluster = f"{row['kind']} {row['cidr']} on {row['bridge']}".replace("  ", " ")
-    on_node = f"{network.kind} {network.cidr} on {network.bridge}".replace("  ", " ")
     return f"network {network.name} differs: {on_node} on this node, {in_cluster} in the cluster"
+
+
+def _planned(network: ImportedNetwork) -> PlannedNetwork:
+    return msgspec.convert(network, PlannedNetwork, from_attributes=True)
+
+
+def _describe(row: Row) -> str:
+    parts = (row["kind"], row["addresses"] or row["cidr"], row["cidr6"], row["vlan"] and f"in VLAN {row['vlan']}")
+    return f"{' '.join(filter(None, parts))} on {row['bridge']}"
 
 
 def _find_pool_conflict(db: Reader | Tx, pool: ImportedPool) -> str:

@@ -25,7 +25,7 @@ class ImportedVm(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     disks: Annotated[tuple[Text, ...], Meta(max_length=64)] = ()  # files outside the pools, of adopted VMs
 
 
-class ImportedNetwork(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ImportedNetwork(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A network that VMs of the joining node use."""
 
     name: Text
@@ -33,6 +33,9 @@ class ImportedNetwork(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     bridge: Text
     cidr: Text
     gateway: Text
+    vlan: int = 0
+    cidr6: Text = ""
+    addresses: str = ""
 
 
 class ImportedPool(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

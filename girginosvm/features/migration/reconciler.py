@@ -164,7 +164,7 @@ class MigrationReconciler:
         """Whether its bridges and filters exist, so that it has its network as soon as it continues here."""
         host = self._context.host
         bridges = {bridge.name for bridge in await host.bridges.observe() if bridge.up}
-        taps = {rule.tap for rule in await host.filter.observe()}
+        taps = plans.current_taps((vm,), await host.filter.observe())
         return all(nic.bridge in bridges and nic.tap in taps for nic in vm.nics)
 
     async def _prepare(self, row: Row, vm: DesiredVm) -> None:

@@ -7,6 +7,7 @@ from girginosvm.core.messages import event_text, message
 from girginosvm.core.pool_paths import default_format
 from girginosvm.core.units import format_size
 from girginosvm.features.image import service as images
+from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
@@ -41,6 +42,9 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
         group=row["anti_affinity"],
         required=not row["anti_affinity_soft"],
         leaves=row["node"],
+        excluded=networks.nodes_without(
+            db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row["id"]))
+        ),
     )
 
 

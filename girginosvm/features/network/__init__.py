@@ -1,9 +1,9 @@
-"""Networks: bridges for VMs, the addresses assigned on them, and anti-spoofing filters."""
+"""Networks: bridges for VMs, VLANs, routing, VPCs, and the addresses assigned in them."""
 
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.network import commands, migrations, queries, responses
+from girginosvm.features.network import commands, migrations, queries, responses, vpc
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -12,15 +12,26 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     return (NetworkReconciler(context),)
 
 
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.network.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
 MANIFEST: Final = Feature(
     name="network",
-    resolvers={"network": queries.find_id},
-    object_names={"network": "SELECT id, name FROM network"},
+    resolvers={"network": queries.find_id, "vpc": vpc.find_id},
+    object_names={"network": "SELECT id, name FROM network", "vpc": "SELECT id, name FROM network WHERE kind = 'vpc'"},
     actions=(
         queries.ListNetworks,
         queries.ShowNetwork,
         queries.ListLeases,
         commands.AddNetwork,
+        commands.ImportNetworks,
+        commands.ChangeNetwork,
+        vpc.CreateVpc,
+        vpc.ListVpcs,
+        vpc.RemoveVpc,
         commands.RemoveNetwork,
         commands.ReportNetwork,
     ),
@@ -28,10 +39,13 @@ MANIFEST: Final = Feature(
     schema_names={responses.LeaseInfo: "Leased"},
     # A network changes how every host reaches others.
     admin_permissions=("network.create",),
+    node_tables=("network_problem",),
+    handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,
     event_messages={
         "network.added": "network {name} was created on bridge {bridge}",
+        "network.changed": "network {name} was changed",
         "network.removed": "network {name} was deleted",
         "network.problem": "network {name} could not be set up on {node}: {why}",
     },

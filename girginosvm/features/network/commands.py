@@ -1,16 +1,17 @@
 """Commands for networks."""
 
-import ipaddress
+import itertools
 from typing import Annotated, Literal
 
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, InUse, Invalid
+from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.messages import event_text
-from girginosvm.core.networks import is_usable_name_server, parse_network, reserved_reason
 from girginosvm.features.network import service
+from girginosvm.features.network.definition import LATER_COLUMNS, define_network, invalid, single_addresses
+from girginosvm.features.network.overlaps import require_no_overlap
 from girginosvm.features.node import service as nodes
 from girginosvm.state.tx import Tx
 
@@ -18,10 +19,8 @@ _ADDRESS = r"^$|^[0-9]{1,3}(\.[0-9]{1,3}){3}$"
 _ADDRESS_HELP = "an IPv4 address such as 192.0.2.1"
 _DEVICE = r"^[A-Za-z][A-Za-z0-9_.-]{0,14}$"
 _DEVICE_HELP = "letters, digits and _ . -, beginning with a letter, at most 15 characters"
-
-
-def _invalid(pointer: str, detail: str) -> Invalid:
-    return Invalid("network-invalid", detail, errors=(FieldError(pointer, detail),))
+_MAX_NETWORKS = 65535
+Addresses = tuple[Annotated[str, msgspec.Meta(max_length=45)], ...]
 
 
 @action(
@@ -37,11 +36,13 @@ def _invalid(pointer: str, detail: str) -> Invalid:
     examples=(
         "girginosvm net pool add pub-eu --cidr 49.12.158.176/29 --gateway 49.12.158.177 --bridge br-vsw",
         "girginosvm net pool add --name lab --kind nat --cidr 10.20.0.0/24 --gateway 10.20.0.1 --bridge br-lab",
+        "girginosvm net pool add extra --address 203.0.113.7,198.51.100.9 --bridge br-extra",
     ),
 )
 class AddNetwork(Command, frozen=True, kw_only=True):
     """Every node creates the bridge, if it does not exist. VMs in the network get their addresses from the range.
-    Without `--cidr`, guests get their addresses elsewhere, for example by DHCP."""
+    Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. With `--file`, this is
+    `net pool import`."""
 
     name: Annotated[Name, field("Name of the network.")]
     bridge: Annotated[
@@ -53,7 +54,7 @@ class AddNetwork(Command, frozen=True, kw_only=True):
     gateway: Annotated[
         str,
         field(
-            "Gateway for the guests, inside the network. NAT: the node's own address in it.",
+            "Gateway for the guests, inside the network. NAT, routed: the node's own address in it.",
             pattern=_ADDRESS,
             pattern_help=_ADDRESS_HELP,
         ),
@@ -69,112 +70,139 @@ class AddNetwork(Command, frozen=True, kw_only=True):
         field("Last address to assign; empty: the last of the network.", pattern=_ADDRESS, pattern_help=_ADDRESS_HELP),
     ] = ""
     kind: Annotated[
-        Literal["bridge", "nat"],
-        field("`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades."),
+        Literal["bridge", "nat", "routed", "vpc"],
+        field(
+            "`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades; "
+            "`routed`: it routes their own addresses; `vpc`: see `vpc create`."
+        ),
     ] = "bridge"
     dns: Annotated[
-        tuple[Annotated[str, msgspec.Meta(max_length=45)], ...],
+        Addresses,
         field("DNS servers for the guests; empty: those of the VM's node.", max_length=4, separated=True),
     ] = ()
-    vlan: Annotated[int, field("VLAN ID. Only 0 (untagged) is supported so far.", ge=0, le=4094)] = 0
+    vlan: Annotated[
+        int, field("VLAN on the uplink of the nodes, to which the bridge is connected; 0: none.", ge=0, le=4094)
+    ] = 0
     mtu: Annotated[int, field("MTU in bytes.", ge=576, le=9216)] = 1500
+    addresses: Annotated[
+        Addresses,
+        field(
+            "Single IPv4 addresses that the node routes, instead of --cidr.",
+            flag="address",
+            max_length=1024,
+            separated=True,
+            since=2,
+        ),
+    ] = ()
+    cidr6: Annotated[
+        str, field("IPv6 network. If it is routed and larger than a /64, each VM gets a /64.", max_length=49, since=2)
+    ] = ""
+    gateway6: Annotated[
+        str, field("IPv6 gateway on a bridge: inside the network, or link-local.", max_length=45, since=2)
+    ] = ""
+    slaac: Annotated[bool, field("Guests can get their IPv6 address from router advertisements.", since=2)] = False
+    node: Annotated[
+        str, field("The only node that has the network; empty: all.", resource="node", max_length=63, since=2)
+    ] = ""
+    project: Annotated[str, field("The only project whose VMs may use it; empty: all.", max_length=63, since=2)] = ""
+    firewall: Annotated[
+        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
+        field("Preset for new VMs; auto: locked for public addresses with VLAN, routing or IPv6, else open.", since=2),
+    ] = "auto"
 
     def validate(self) -> None:
-        self._validate_addresses(version=2)
+        define_network(self, version=2)
+
+    def needs_version(self) -> int:
+        return 2 if self.vlan or define_network(self, version=2)["kind"] in ("routed", "vpc") else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        cidr, start, end = self._validate_addresses(tx.version)
+        return self.create(tx, tx.version)
+
+    def create(self, tx: Tx, version: int) -> dict[str, str]:
+        """Create the network, also as a part of another command."""
+        row = define_network(self, version)
         existing = tx.one("SELECT * FROM network WHERE name = ? OR bridge = ? ORDER BY id", (self.name, self.bridge))
         if existing is not None:
             raise Conflict(
                 "network-exists", f"network {existing['name']} already exists, on bridge {existing['bridge']}"
             )
-        reason = service.find_overlap(tx, self.kind, cidr) if tx.version > 1 and cidr else ""
-        if reason:
-            raise Conflict("network-taken", reason, hint="girginosvm net list shows all networks")
+        if version > 1:
+            require_no_overlap(tx, row)
+        if tx.level > 1:
+            row["number"] = _free_number(tx)
+        else:
+            row = {name: value for name, value in row.items() if name not in LATER_COLUMNS}
         network = tx.new_id()
-        tx.insert(
-            "network",
-            id=network,
-            created_index=tx.index,
-            name=self.name,
-            kind=self.kind,
-            bridge=self.bridge,
-            cidr=cidr,
-            gateway=self.gateway,
-            range_start=start,
-            range_end=end,
-            dns=msgspec.json.encode(self.dns).decode(),
-            mtu=self.mtu,
-        )
+        tx.insert("network", id=network, created_index=tx.index, **row)
         tx.event("network.added", "network", network, event_text("network.added", name=self.name, bridge=self.bridge))
-        return {"network": network}
-
-    def _validate_addresses(self, version: int) -> tuple[str, int, int]:
-        """The network, and the first and last address to assign. Raises Invalid when the fields do not match."""
-        if self.vlan:
-            raise _invalid("/vlan", "VLANs are not supported yet: use 0 (untagged)")
-        if self.bridge.startswith("gvm"):
-            raise _invalid("/bridge", "names that begin with gvm are reserved for the interfaces of VMs")
-        net = self._network(version)
-        start, end = self._range(net, version) if net else (0, 0)
-        for server in self.dns:
-            if version > 1 and ":" in server:
-                raise _invalid("/dns", f"{server!r} is not an IPv4 address; IPv6 is not supported yet")
-            _address("/dns", server)
-            if version > 1 and not is_usable_name_server(server):
-                raise _invalid(
-                    "/dns", f"guests cannot reach the DNS server {server}; without --dns they use those of their node"
-                )
-        return self.cidr if version == 1 else str(net or ""), start, end
-
-    def _network(self, version: int) -> ipaddress.IPv4Network | None:
-        """The IPv4 network, or None when girginosvm does not assign the addresses."""
-        if not self.cidr:
-            if self.gateway or self.range_start or self.range_end or self.kind == "nat":
-                raise _invalid("/cidr", "--cidr is missing: a gateway, an address range and NAT need a network")
-            return None
-        try:
-            net = ipaddress.IPv4Network(self.cidr) if version == 1 else parse_network(self.cidr)
-        except ValueError as error:
-            raise _invalid("/cidr", f"{self.cidr!r} is not an IPv4 network: {error}") from error
-        if net.prefixlen > 30:
-            raise _invalid("/cidr", f"{net} is too small for a gateway and a VM")
-        reason = reserved_reason(net) if version > 1 else ""
-        if reason:
-            raise _invalid("/cidr", reason)
-        return net
-
-    def _range(self, net: ipaddress.IPv4Network, version: int) -> tuple[int, int]:
-        """The first and last address to assign. A gateway in between is skipped later; version 1 refused it."""
-        first, last = int(net.network_address) + 1, int(net.broadcast_address) - 1
-        gateway = _address("/gateway", self.gateway) if self.gateway else None
-        if gateway is None and self.kind == "nat":
-            raise _invalid(
-                "/gateway", "a NAT network needs a gateway (--gateway): the address that every node gets in it"
-            )
-        if gateway is not None and not first <= gateway <= last:
-            raise _invalid("/gateway", f"the gateway {self.gateway} is outside the network {net}")
-        start = _address("/range_start", self.range_start) if self.range_start else first
-        end = _address("/range_end", self.range_end) if self.range_end else last
-        if not first <= start <= end <= last:
-            raise _invalid("/range_start", f"the address range must be inside {net}, and begin before it ends")
-        if gateway == start:
-            start += 1
-        elif gateway == end:
-            end -= 1
-        elif gateway is not None and version == 1 and start < gateway < end:
-            raise _invalid("/range_start", f"the range {start} to {end} includes the gateway {self.gateway}")
-        if start > end:
-            raise _invalid("/range_start", "the address range contains only the gateway")
-        return start, end
+        return {"network": network} | ({"kind": row["kind"], "firewall": row["firewall"]} if version > 1 else {})
 
 
-def _address(pointer: str, text: str) -> int:
-    try:
-        return int(ipaddress.IPv4Address(text))
-    except ValueError as error:
-        raise _invalid(pointer, f"{text!r} is not an IPv4 address") from error
+def _free_number(tx: Tx) -> int:
+    """Numbers are used again as late as possible: an unreachable node may still have a deleted VPC."""
+    first = tx.index % _MAX_NETWORKS
+    for number in itertools.chain(range(first + 1, _MAX_NETWORKS + 1), range(1, first + 1)):
+        if tx.one("SELECT 1 FROM network WHERE number = ?", (number,)) is None:
+            return number
+    raise Conflict("network-taken", f"the cluster has {_MAX_NETWORKS:,} networks; delete unused ones")
+
+
+@action(
+    "POST /v1/networks/import",
+    cli="net pool import",
+    permission="network.create",
+    summary="Create the networks that a file lists",
+    audit="create networks from a file",
+    response=dict[str, list[dict[str, str]]],
+    status=201,
+    levels=(2,),
+    examples=("girginosvm net pool import --file pools.yaml",),
+)
+class ImportNetworks(Command, frozen=True, kw_only=True):
+    """All of them are created, or none. The file is a list in YAML or JSON. Each entry has the options of
+    `net pool add`, and `range` with `start` and `end`. Without `kind`, a network with addresses is routed, unless it
+    has a VLAN or its bridge exists on the connected node."""
+
+    document: Annotated[str, field("The list of networks.", max_length=128 * 1024, file="file")]
+
+    def apply(self, tx: Tx) -> dict[str, list[dict[str, str]]]:
+        commands = msgspec.json.decode(self.document, type=list[AddNetwork])  # the preflight check has written it
+        return {"items": [{"name": command.name} | command.create(tx, 2) for command in commands]}
+
+
+@action(
+    "POST /v1/networks/{network}/settings",
+    cli="net pool set",
+    permission="network.create",
+    summary="Change the preset, the node or the single addresses of a network",
+    audit="change network {network}",
+    response=dict[str, str],
+    levels=(2,),
+    examples=("girginosvm net pool set extra --add-address 203.0.113.8 --firewall ssh-only",),
+)
+class ChangeNetwork(Command, frozen=True, kw_only=True):
+    """VMs that exist keep their addresses and their firewall."""
+
+    network: Annotated[NameOrId, field("Network, by name, bridge or ID.", resource="network")]
+    firewall: Annotated[Literal["open", "web", "db", "ssh-only", "locked"] | None, field("Preset for new VMs.")] = None
+    add_addresses: Annotated[
+        Addresses, field("Single addresses to add.", flag="add-address", max_length=1024, separated=True)
+    ] = ()
+    all_nodes: Annotated[bool, field("Let all nodes have a network that was made for one.")] = False
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        row = service.get_network(tx, self.network)
+        changes = {"firewall": self.firewall or row["firewall"], "node": "" if self.all_nodes else row["node"]}
+        if self.add_addresses:
+            if not row["addresses"]:
+                raise invalid("/add_addresses", f"network {row['name']} does not consist of single addresses")
+            changes |= single_addresses((*row["addresses"].split(), *self.add_addresses))
+            require_no_overlap(tx, row | changes)
+        assignments = ", ".join(f"{name} = ?" for name in changes)
+        tx.execute(f"UPDATE network SET {assignments} WHERE id = ?", (*changes.values(), self.network))
+        tx.event("network.changed", "network", self.network, event_text("network.changed", name=row["name"]))
+        return {"network": self.network}
 
 
 @action(

@@ -54,4 +54,44 @@ CREATE INDEX lease_order ON lease (address, mac);
 """,
         level=2,
     ),
+    # VLANs, routed networks, VPCs and IPv6. ``number`` names a network in the kernel. ``addresses`` lists single ones.
+    # A heartbeat replaces the row of its node, so no trigger of that table can delete problems.
+    Migration(
+        5,
+        """
+DROP TRIGGER network_problem_node_gone;
+CREATE TABLE network_before AS SELECT *, row_number() OVER (ORDER BY created_index, id) FROM network;
+DROP TABLE network;
+CREATE TABLE network (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  bridge TEXT NOT NULL UNIQUE, cidr TEXT NOT NULL, gateway TEXT NOT NULL, range_start INTEGER NOT NULL,
+  range_end INTEGER NOT NULL, dns TEXT NOT NULL, mtu INTEGER NOT NULL, number INTEGER NOT NULL UNIQUE,
+  vlan INTEGER NOT NULL, addresses TEXT NOT NULL, cidr6 TEXT NOT NULL, gateway6 TEXT NOT NULL, slaac INTEGER NOT NULL,
+  node TEXT NOT NULL, project TEXT NOT NULL, firewall TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+INSERT INTO network SELECT *, 0, '', '', '', 0, '', '', 'open' FROM network_before ORDER BY id;
+DROP TABLE network_before;
+CREATE TABLE lease6 (
+  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT PRIMARY KEY, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (network, number), UNIQUE (text, network)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX lease6_vm ON lease6 (vm, nic);
+CREATE TABLE lease_history (
+  id TEXT PRIMARY KEY, text TEXT NOT NULL, mac TEXT NOT NULL, network_name TEXT NOT NULL, vm TEXT NOT NULL,
+  vm_name TEXT NOT NULL, project TEXT NOT NULL, external_id TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  until_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX lease_history_text ON lease_history (text);
+CREATE INDEX lease_history_end ON lease_history (until_ms, id);
+CREATE TABLE reservation (
+  network TEXT NOT NULL, text TEXT NOT NULL, created_index INTEGER NOT NULL, mac TEXT NOT NULL, note TEXT NOT NULL,
+  at_ms INTEGER NOT NULL, PRIMARY KEY (network, text)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER network_gone AFTER DELETE ON network BEGIN
+  DELETE FROM network_problem WHERE network = old.id;
+  DELETE FROM reservation WHERE network = old.id;
+END;
+""",
+        level=2,
+    ),
 )

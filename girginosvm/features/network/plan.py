@@ -1,10 +1,10 @@
-"""Decides which bridges and anti-spoofing filters a node has to change. Pure."""
+"""Decides which bridges a node has to change. Pure."""
 
 from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host_types import AntiSpoofRule, BridgeSpec, HostNetworkUsage, ObservedBridge
+from girginosvm.core.host_types import BridgeSpec, HostNetworkUsage, ObservedBridge
 from girginosvm.core.networks import bridge_conflict
 
 
@@ -22,14 +22,7 @@ class RemoveBridge(msgspec.Struct, frozen=True):
     reason: str
 
 
-class ApplyFilters(msgspec.Struct, frozen=True):
-    """Replace all anti-spoofing rules with these."""
-
-    rules: tuple[AntiSpoofRule, ...]
-    reason: str
-
-
-Step = EnsureBridge | RemoveBridge | ApplyFilters
+Step = EnsureBridge | RemoveBridge
 
 
 def find_conflicts(
@@ -53,23 +46,10 @@ def _unused_bridges(desired: tuple[BridgeSpec, ...], observed: tuple[ObservedBri
     ]
 
 
-def plan(
-    desired: tuple[BridgeSpec, ...],
-    rules: tuple[AntiSpoofRule, ...],
-    observed: tuple[ObservedBridge, ...],
-    active: tuple[AntiSpoofRule, ...],
-) -> tuple[Step, ...]:
-    """The steps from the observed to the desired state.
-
-    Filters come first, because a VM may start as soon as its bridge and its filter are there. Unused bridges are
-    removed before others are created, which may have their addresses.
-    """
-    steps: list[Step] = []
-    missing = len(set(rules) - set(active))
-    surplus = len(set(active) - set(rules))
-    if missing or surplus:
-        steps.append(ApplyFilters(rules, f"{missing} rules missing, {surplus} obsolete"))
-    steps += _unused_bridges(desired, observed)
+def plan(desired: tuple[BridgeSpec, ...], observed: tuple[ObservedBridge, ...]) -> tuple[Step, ...]:
+    """The steps from the observed to the desired state. Unused bridges are removed before others are created, which may
+    have their addresses."""
+    steps: list[Step] = [*_unused_bridges(desired, observed)]
     bridges = {bridge.name: bridge for bridge in observed}
     for spec in desired:
         reason = _difference(spec, bridges.get(spec.name))

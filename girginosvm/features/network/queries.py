@@ -9,7 +9,9 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.network import service
+from girginosvm.features.network.definition import LATER_COLUMNS
 from girginosvm.features.network.responses import LeaseInfo, Leases, Network, Networks
+from girginosvm.features.node.service import node_name
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -26,6 +28,9 @@ SELECT lease.text || CASE WHEN EXISTS (
   lease.address AS created_index, lease.text, lease.mac, lease.vm, lease.at_ms,
   network.name AS network_name, vm.name AS vm_name
 FROM lease JOIN network ON network.id = lease.network JOIN vm ON vm.id = lease.vm"""
+_LEASES6: Final = """
+UNION ALL SELECT text || ' ' || mac, 4294967296 + ifnull(lease6.number, 0), text, mac, vm, at_ms, network.name, vm.name
+FROM lease6 JOIN network ON network.id = network JOIN vm ON vm.id = vm"""
 COLUMNS: Final = {name: name for name in ("id", "name", "kind", "bridge", "cidr", "gateway", "leased", "problem")}
 
 
@@ -45,6 +50,7 @@ def _format_address(address: int) -> str:
 
 def to_response(reader: Reader, row: dict[str, Any]) -> Network:
     """The REST answer for a row of ``_sql``."""
+    row = LATER_COLUMNS | row
     size = sum(last - first + 1 for first, last in service.assignable_ranges(reader, row)) if row["cidr"] else 0
     return Network(
         id=row["id"],
@@ -56,12 +62,24 @@ def to_response(reader: Reader, row: dict[str, Any]) -> Network:
         range_start=_format_address(row["range_start"]),
         range_end=_format_address(row["range_end"]),
         dns=msgspec.json.decode(row["dns"]),
-        ipv6="dropped" if row["cidr"] else "passes",
+        ipv6="assigned" if row["cidr6"] else "dropped" if row["cidr"] else "passes",
         mtu=row["mtu"],
         leased=row["leased"],
         free=max(0, size - row["taken"]),
         problem=row["problem"],
+        addresses=row["addresses"].split(),
+        slaac=bool(row["slaac"]),
+        node=node_name(reader, row["node"]) if row["node"] else "",
+        **{name: row[name] for name in ("vlan", "cidr6", "gateway6", "project", "firewall")},
     )
+
+
+def list_networks(reader: Reader, request: ListQuery, where: str = "") -> Networks:
+    """A page of networks."""
+    columns = COLUMNS | {name: name for name in ("vlan", "cidr6", "project", "firewall") if reader.level > 1}
+    numbered = frozenset({"cidr", "gateway"})
+    rows, cursor = fetch_page(reader, f"{_sql(reader)} {where}", columns, request, numbered_fields=numbered)
+    return Networks([to_response(reader, row) for row in rows], cursor, reader.applied_index)
 
 
 def find_id(reader: Reader, text: str) -> str | None:
@@ -76,8 +94,7 @@ class ListNetworks(ListQuery, frozen=True, kw_only=True):
     """A network is a bridge on every node, with the addresses that VMs get on it."""
 
     def fetch(self, reader: Reader) -> Networks:
-        rows, cursor = fetch_page(reader, _sql(reader), COLUMNS, self, numbered_fields=frozenset({"cidr", "gateway"}))
-        return Networks([to_response(reader, row) for row in rows], cursor, reader.applied_index)
+        return list_networks(reader, self)
 
 
 @action(
@@ -112,7 +129,8 @@ class ListLeases(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Leases:
         names = {"id": "id", "address": "text", "mac": "mac", "network": "network_name", "vm": "vm_name", "vm_id": "vm"}
-        rows, cursor = fetch_page(reader, _LEASES, names, self, numbered_fields=frozenset({"id", "address"}))
+        sql = _LEASES + (_LEASES6 if reader.level > 1 and reader.one("SELECT 1 FROM lease6 LIMIT 1") else "")
+        rows, cursor = fetch_page(reader, sql, names, self, numbered_fields=frozenset({"id", "address"}))
         items = [
             LeaseInfo(
                 id=row["id"],

@@ -5,8 +5,9 @@ import msgspec
 
 class Network(msgspec.Struct, frozen=True, kw_only=True):
     """A bridge, and the addresses that VMs get on it. ``leased``, ``free``: number of assigned and of free addresses.
-    ``ipv6``: `dropped` if girginosvm assigns the addresses, because the anti-spoofing filter then allows only the
-    assigned IPv4 address; otherwise `passes`. ``problem``: the nodes that cannot set it up, with the reason."""
+    ``ipv6``: `assigned` from ``cidr6``; `dropped` if girginosvm assigns IPv4 addresses only; otherwise `passes`.
+    ``node``, ``project``: the only one that has it. ``firewall``: the preset of new VMs. ``problem``: the nodes that
+    cannot set it up, with the reason."""
 
     id: str
     name: str
@@ -22,6 +23,14 @@ class Network(msgspec.Struct, frozen=True, kw_only=True):
     leased: int
     free: int
     problem: str = ""
+    vlan: int = 0
+    addresses: list[str] = []
+    cidr6: str = ""
+    gateway6: str = ""
+    slaac: bool = False
+    node: str = ""
+    project: str = ""
+    firewall: str = "open"
 
 
 class Networks(msgspec.Struct, frozen=True):

@@ -1,16 +1,18 @@
-"""What other features use of networks: addresses and MAC addresses for VMs, and checks of new networks."""
+"""What other features use of networks: addresses and MAC addresses for VMs."""
 
 import hashlib
 import ipaddress
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, ResourceExhausted
-from girginosvm.core.host_port import is_host_port, parse_host_port
-from girginosvm.core.host_types import BridgeSpec
-from girginosvm.core.networks import parse_network, reserved_reason
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
+from girginosvm.features.network.definition import LATER_COLUMNS, prefixes
+from girginosvm.features.network.ipv6 import assign_ipv6, guest_address, require_not_reserved
+from girginosvm.features.network.overlaps import node_addresses
+from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -32,17 +34,25 @@ class Lease(msgspec.Struct, frozen=True):
     mtu: int
 
 
-def get_network(tx: Tx, network: str) -> Row:
+def get_network(db: Reader | Tx, network: str) -> Row:
     """The row of a network. Raises NotFound ``network-missing``."""
-    row = tx.one("SELECT * FROM network WHERE id = ?", (network,))
+    row = db.one("SELECT * FROM network WHERE id = ?", (network,))
     if row is None:
         raise NotFound("network-missing", f"there is no network {network}")
-    return row
+    return LATER_COLUMNS | row
 
 
-def lease(tx: Tx, network: str, *, vm: str, nic: int, address: str = "") -> Lease:
-    """Assign a MAC address, and the lowest free address of a network or the requested one."""
+def all_networks(db: Reader | Tx) -> list[Row]:
+    """The oldest first: if two of them conflict on a host, the older one is created."""
+    return [LATER_COLUMNS | row for row in db.all("SELECT * FROM network ORDER BY created_index, id")]
+
+
+def lease(tx: Tx, network: str, *, vm: str, nic: int, project: str, address: str = "", address6: str = "") -> Lease:
+    """Assign a MAC address, and the lowest free addresses of a network or the requested ones."""
     row = get_network(tx, network)
+    if row["project"] not in ("", project):
+        detail = f"network {row['name']} belongs to project {row['project']}, and the VM to {project}"
+        raise Invalid("network-invalid", detail, errors=(FieldError("/network", detail),))
     mac = _mac(tx, vm, nic)
     text = ""
     if row["cidr"]:
@@ -52,22 +62,44 @@ def lease(tx: Tx, network: str, *, vm: str, nic: int, address: str = "") -> Leas
     elif address:
         detail = f"network {row['name']} does not assign addresses: leave the address out"
         raise Invalid("address-unmanaged", detail, errors=(FieldError("/address", detail),))
+    assign_ipv6(tx, row, vm=vm, nic=nic, mac=mac, requested=address6)
     return Lease(network, row["bridge"], mac, text, row["mtu"])
 
 
-def bridge_specs(db: Reader | Tx) -> tuple[BridgeSpec, ...]:
-    """The bridges of all networks, oldest first: if two of them conflict on a host, the older one is created."""
-    rows = db.all("SELECT * FROM network ORDER BY created_index, id")
-    return tuple(
-        BridgeSpec(
-            row["bridge"],
-            str(parse_network(row["cidr"])) if row["cidr"] else "",
-            row["gateway"],
-            row["kind"] == "nat",
-            row["mtu"],
-        )
-        for row in rows
+def interfaces(db: Reader | Tx, condition: str, *params: str) -> list[Row]:
+    """Interfaces with the columns of their network, in order of tap. ``assigned`` has their addresses of both kinds."""
+    address6 = "ifnull((SELECT text FROM lease6 WHERE lease6.mac = vm_nic.mac), '')" if db.level > 1 else "''"
+    rows = db.all(
+        f"SELECT network.*, vm_nic.vm, n, network, mac, address, tap, {address6} AS address6, vm.node AS vm_node "
+        "FROM vm JOIN vm_nic ON vm_nic.vm = vm.id JOIN network ON network.id = vm_nic.network "
+        f"WHERE {condition} ORDER BY tap, mac",
+        params,
     )
+    return [LATER_COLUMNS | row | {"assigned": tuple(filter(None, (row["address"], row["address6"])))} for row in rows]
+
+
+def guest_addresses(nic: Row) -> tuple[str, ...]:
+    """The addresses that the guest configures, for a row of ``interfaces``."""
+    return tuple(map(guest_address, nic["assigned"]))
+
+
+def routed_addresses(reader: Reader, vm: str) -> tuple[str, ...]:
+    """The addresses of a VM for which its host answers."""
+    nics = interfaces(reader, "vm.id = ? AND kind = 'routed'", vm)
+    return tuple(address for nic in nics for address in guest_addresses(nic))
+
+
+def nodes_without(db: Reader | Tx, networks: Iterable[str]) -> dict[str, tuple[str, PlacementMessage]]:
+    """The nodes that lack one of these networks, for ``PlacementRequest.excluded``."""
+    reasons = {}
+    for row in (get_network(db, network) for network in networks if network and db.level > 1):
+        for report in db.all("SELECT * FROM network_problem WHERE network = ? ORDER BY node", (row["id"],)):
+            reasons[report["node"]] = PlacementMessage(
+                "network-faulty", {"network": row["name"], "why": report["problem"]}
+            )
+        for node in db.all("SELECT id FROM node WHERE id <> ? ORDER BY id", (row["node"],)) if row["node"] else ():
+            reasons[node["id"]] = PlacementMessage("network-elsewhere", {"network": row["name"]})
+    return {node: ("network-unavailable", reason) for node, reason in reasons.items()}
 
 
 def network_problems(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:
@@ -81,51 +113,19 @@ def network_problems(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:
     return tuple((row["name"], row["problem"]) for row in rows)
 
 
-class PlannedNetwork(msgspec.Struct, frozen=True):
-    """A network that does not exist yet."""
-
-    name: str
-    kind: str
-    cidr: str
-
-
-def find_overlap(db: Reader | Tx, kind: str, cidr: str, others: tuple[PlannedNetwork, ...] = ()) -> str:
-    """Why a new network cannot have these addresses in this cluster; empty when it can.
-
-    Each node routes a NAT network to its own bridge, so that the addresses must not belong to anything else that the
-    node has to reach. Bridged networks may overlap, because nodes do not route them. ``others`` are created together
-    with it.
-    """
-    net = parse_network(cidr)
-    rows = db.all("SELECT name, kind, cidr FROM network WHERE cidr <> '' ORDER BY created_index, id")
-    for other in (*(PlannedNetwork(**row) for row in rows), *others):
-        if "nat" in (kind, other.kind) and net.overlaps(parse_network(other.cidr)):
-            return f"{net} overlaps {other.cidr} of network {other.name}"
-    if kind == "nat":
-        for address, name in _node_addresses(db).items():
-            if ipaddress.IPv4Address(address) in net:
-                return f"{net} includes {ipaddress.IPv4Address(address)}, the address of node {name}"
-    return ""
-
-
-def _node_addresses(db: Reader | Tx) -> dict[int, str]:
-    """The IPv4 addresses that nodes use between each other, with the nodes' names."""
-    names = {}
-    for row in db.all("SELECT name, address, api FROM member ORDER BY name, id"):
-        for host_port in filter(is_host_port, (row["address"], row["api"])):
-            address = ipaddress.ip_address(parse_host_port(host_port)[0])
-            if address.version == 4:
-                names[int(address)] = str(row["name"])
-    return names
-
-
 def assignable_ranges(db: Reader | Tx, row: Row) -> list[tuple[int, int]]:
     """The parts of a network's range that VMs can use, each as first and last address. The addresses of the gateway and
-    of nodes are left out."""
+    of nodes, and reserved ones, are left out."""
     first, last = int(row["range_start"]), int(row["range_end"])
     used = {int(ipaddress.IPv4Address(row["gateway"]))} if row["gateway"] else set()
     if db.level >= _NAT_PER_HOST_LEVEL:
-        used |= _node_addresses(db).keys()
+        reserved = db.all(
+            "SELECT text FROM reservation WHERE network = ? AND text LIKE '%.%' ORDER BY text", (row["id"],)
+        )
+        used |= node_addresses(db).keys() | {int(ipaddress.IPv4Address(entry["text"])) for entry in reserved}
+    if row["addresses"]:
+        numbers = (int(ipaddress.IPv4Address(text)) for text in row["addresses"].split())
+        return [(number, number) for number in numbers if number not in used]
     ranges = []
     for address in sorted(used):
         if first <= address <= last:
@@ -134,7 +134,7 @@ def assignable_ranges(db: Reader | Tx, row: Row) -> list[tuple[int, int]]:
     return [*ranges, (first, last)] if first <= last else ranges
 
 
-def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str, address: str) -> Lease:
+def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str, addresses: tuple[str, ...]) -> Lease:
     """Assign the address of a VM that returns after its host was declared lost: its former one, or the lowest free one
     if that is unknown.
 
@@ -148,7 +148,11 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
             f"the VM's interface {mac} is on bridge {bridge}, and no network uses this bridge",
             hint=f"create the network first: girginosvm net pool add NAME --bridge {bridge} --cidr NETWORK",
         )
-    text = address
+    row = LATER_COLUMNS | row
+    text = address = next((text for text in addresses if ":" not in text), "")
+    if tx.level > 1:  # `ipam sync` may have reserved it for this very VM
+        tx.execute("DELETE FROM reservation WHERE network = ? AND mac = ?", (row["id"], mac))
+    assign_ipv6(tx, row, vm=vm, nic=nic, mac=mac, requested=next((text for text in addresses if ":" in text), ""))
     if row["cidr"]:
         number = _check_existing_address(tx, row, address, node) if address else _lowest_free_address(tx, row)
         text = str(ipaddress.IPv4Address(number))
@@ -172,25 +176,45 @@ def find_address_holder(
 ) -> str:
     """The name of the VM that prevents the import of another one with this address; empty when there is none. On a NAT
     network only the same interface (``macs``) is a conflict. VMs of ``former_node``, the same host, are ignored."""
+    table = "lease6" if ":" in address and db.level > 1 else "lease"
     row = db.one(
-        "SELECT vm.name FROM lease JOIN network ON network.id = lease.network JOIN vm ON vm.id = lease.vm "
+        f"SELECT vm.name FROM {table} JOIN network ON network.id = network JOIN vm ON vm.id = vm "
         "WHERE network.name = ? AND text = ? AND vm.node <> ? AND (kind <> 'nat' OR ? OR instr(?, mac)) "
         "ORDER BY mac LIMIT 1",
-        (network, address, former_node, db.level < _NAT_PER_HOST_LEVEL, " ".join(macs)),
+        (network, address, former_node, db.level < _NAT_PER_HOST_LEVEL or ":" in address, " ".join(macs)),
     )
     return str(row["name"]) if row else ""
 
 
-def find_import_conflict(db: Reader | Tx, network: PlannedNetwork, others: tuple[PlannedNetwork, ...]) -> str:
-    """Why a network cannot be imported with its node; empty when it can."""
-    if not network.cidr or db.level < _NAT_PER_HOST_LEVEL:
-        return ""
-    return reserved_reason(parse_network(network.cidr)) or find_overlap(db, network.kind, network.cidr, others)
+def release(tx: Tx, vm: str, *, mac: str = "") -> None:
+    """Delete the leases of a VM, or of one of its interfaces, and record who had them."""
+    for table in ("lease", "lease6") if tx.level > 1 else ("lease",):
+        if tx.level > 1:
+            tx.execute(
+                f"INSERT OR REPLACE INTO lease_history {holders_sql(table, '?3')} "
+                "WHERE vm = ?1 AND ?2 IN ('', mac) ORDER BY mac",
+                (vm, mac, tx.log_time_ms),
+            )
+        tx.execute(f"DELETE FROM {table} WHERE vm = ? AND ? IN ('', mac)", (vm, mac))
 
 
-def release(tx: Tx, vm: str) -> None:
-    """Delete all leases of a VM."""
-    tx.execute("DELETE FROM lease WHERE vm = ?", (vm,))
+def holders_sql(table: str, until: str) -> str:
+    """The SELECT of a table of leases, with the columns of ``lease_history``."""
+    return (
+        "SELECT text || ' ' || mac || ' ' || at_ms AS id, text, mac, network.name AS network_name, vm, "
+        f"vm.name AS vm_name, vm.project, external_id, at_ms, {until} AS until_ms FROM {table} JOIN vm ON vm.id = vm "
+        "JOIN network ON network.id = network"
+    )
+
+
+def prune_history(tx: Tx, before_ms: int, limit: int) -> None:
+    """Forget at most ``limit`` leases that ended before this time."""
+    if tx.level > 1:
+        tx.execute(
+            "DELETE FROM lease_history WHERE id IN (SELECT id FROM lease_history WHERE until_ms < ? "
+            "ORDER BY until_ms, id LIMIT ?)",
+            (before_ms, limit),
+        )
 
 
 def _lowest_free_address(tx: Tx, row: Row) -> int:
@@ -218,6 +242,8 @@ def _lowest_free_address(tx: Tx, row: Row) -> int:
 
 
 def _range_text(row: Row) -> str:
+    if row["addresses"]:
+        return "its list of single addresses"
     return f"{ipaddress.IPv4Address(row['range_start'])} to {ipaddress.IPv4Address(row['range_end'])}"
 
 
@@ -227,9 +253,11 @@ def _check_requested_address(tx: Tx, row: Row, address: str) -> int:
     except ValueError as error:
         detail = f"{address!r} is not an IPv4 address"
         raise Invalid("address-invalid", detail, errors=(FieldError("/address", detail),)) from error
-    if not row["range_start"] <= int(requested) <= row["range_end"]:
+    is_listed = not row["addresses"] or str(requested) in row["addresses"].split()
+    if not (row["range_start"] <= int(requested) <= row["range_end"] and is_listed):
         detail = f"{requested} is outside the address range of network {row['name']}: {_range_text(row)}"
         raise Invalid("address-outside", detail, errors=(FieldError("/address", detail),))
+    require_not_reserved(tx, row, str(requested))
     if not any(first <= int(requested) <= last for first, last in assignable_ranges(tx, row)):
         owner = f"of network {row['name']}'s gateway" if str(requested) == row["gateway"] else "of a node"
         raise Conflict("address-taken", f"{requested} is the address {owner}")
@@ -240,7 +268,7 @@ def _check_requested_address(tx: Tx, row: Row, address: str) -> int:
 def _check_existing_address(tx: Tx, row: Row, address: str, node: str) -> int:
     """Check the address that a VM already has. It may be outside the range, which is for new VMs."""
     number = ipaddress.IPv4Address(address)
-    if number not in ipaddress.IPv4Network(str(row["cidr"])):
+    if not any(number in ipaddress.ip_network(prefix) for prefix in prefixes(row)):
         raise Conflict("address-outside", f"the VM's address {number} is outside network {row['name']} ({row['cidr']})")
     _check_free(tx, row, number, node)
     return int(number)

@@ -34,6 +34,7 @@ FILTERS: Final = (
     "node-cordoned",
     "node-unheard",
     "firmware-missing",
+    "network-unavailable",
     "pool-unknown",
     "pool-faulty",
     "memory-short",
@@ -149,7 +150,7 @@ def _failed_filter(request: PlacementRequest, node: Candidate) -> tuple[str, Pla
         return "node-unheard", _duration_message("silent", node.report_age_ms)
     if node.firmwares and request.firmware not in node.firmwares:
         return "firmware-missing", PlacementMessage("firmware", {"firmware": request.firmware.upper()})
-    return _failed_capacity_filter(request, node)
+    return request.excluded.get(node.id) or _failed_capacity_filter(request, node)
 
 
 def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple[str, PlacementMessage | None]:

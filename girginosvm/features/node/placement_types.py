@@ -26,7 +26,8 @@ class GroupMembers(msgspec.Struct, frozen=True):
 
 class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The VM to place. ``node`` is the id of the only allowed node, or empty. ``required``: the VM must not share a
-    node with others of ``group``. ``leaves`` is the id of the node that it moves away from, or empty."""
+    node with others of ``group``. ``leaves`` is the id of the node that it moves away from, or empty.
+    ``excluded`` has the nodes that lack something else, each with a code of ``FILTERS`` and the reason."""
 
     memory_bytes: int
     disk_bytes: int
@@ -36,6 +37,7 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     group: str = ""
     required: bool = True
     leaves: str = ""
+    excluded: dict[str, tuple[str, PlacementMessage]] = {}
 
 
 class CandidateResult(msgspec.Struct, frozen=True):

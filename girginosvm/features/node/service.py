@@ -215,12 +215,15 @@ def has_own_data(db: Reader | Tx, node: str) -> bool:
 def delete_node(tx: Tx, node: str) -> None:
     """Delete a node, with its VMs and everything else that depends on it. The node itself keeps its own data, unless it
     has sent the request: it can join again with its VMs."""
+    from girginosvm.features.network import service as networks  # its commands need this module
+
     if tx.node != node and has_own_data(tx, node):
         tx.halt_node(node)
     if tx.version > 1:
         operations.fail_operations_of(tx, node)
     for vm in tx.all("SELECT id FROM vm WHERE node = ? ORDER BY id", (node,)):
-        for table in ("vm_disk", "vm_nic", "vm_found", "lease", "placement"):
+        networks.release(tx, vm["id"])
+        for table in ("vm_disk", "vm_nic", "vm_found", "placement"):
             tx.execute(f"DELETE FROM {table} WHERE vm = ?", (vm["id"],))
         tx.execute("DELETE FROM vm WHERE id = ?", (vm["id"],))
         delete_report_numbers(tx, f"vm {vm['id']}")

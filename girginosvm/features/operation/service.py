@@ -133,3 +133,17 @@ def finish(tx: Tx, subject_id: str, generation: int, *, code: str = "", problem:
             generation,
         ),
     )
+
+
+def part_of(vm: str, part: str) -> str:
+    """The subject for work on a part of a VM that has generations of its own, so that it overtakes nothing else."""
+    return f"{vm}/{part}"
+
+
+def fail_parts(tx: Tx, vm: str) -> None:
+    """End such work for a VM that was deleted."""
+    tx.execute(
+        "UPDATE operation SET state = 'failed', step = 'failed', problem_code = 'vm-deleted', problem = 'the VM was "
+        "deleted', finished_at_ms = ? WHERE subject_id BETWEEN ? AND ? AND state = 'running'",
+        (tx.log_time_ms, part_of(vm, ""), part_of(vm, "~")),
+    )

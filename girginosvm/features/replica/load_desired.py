@@ -8,6 +8,7 @@ from girginosvm.core.host_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.leases import LeaseSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ha.policy import Policy, has_enough_nodes, load_policy
+from girginosvm.features.network.service import routed_addresses
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.plan import DesiredReplica
 from girginosvm.state.reader import Reader
@@ -72,6 +73,7 @@ def _desired(reader: Reader, context: NodeContext, row: Row, policy: Policy) -> 
         peer_address=next((copy["address"] for copy in copies if copy["node"] != context.node), ""),
         secret="",
         taps=tuple(nic["tap"] for nic in reader.all("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
+        routed=routed_addresses(reader, vm),
         wait_ms=policy.stale_after_s * 1000,
     )
     return DesiredReplica(

@@ -24,15 +24,14 @@ def network_config(nics: tuple[DesiredNic, ...], name_servers: tuple[str, ...] =
     for n, nic in enumerate(nics):
         # Some tools in guests know interfaces by name only, so the name is fixed.
         entry: dict[str, Any] = {"match": {"macaddress": nic.mac}, "set-name": f"eth{n}"}
-        if nic.address:
-            entry["addresses"] = [f"{nic.address}/{nic.prefix}"]
-            # The anti-spoofing filter drops IPv6 of such interfaces. systemd before 254 would delay the boot by 12 s
-            # while it waits for a router (systemd issue 27779).
-            entry["accept-ra"] = False
+        if nic.address or nic.address6:
+            entry["addresses"] = list(filter(None, (nic.address and f"{nic.address}/{nic.prefix}", nic.address6)))
+            # systemd before 254 would delay the boot by 12 s while it waits for a router (systemd issue 27779).
+            entry["accept-ra"] = nic.slaac
             dns = nic.dns or name_servers
-            if nic.gateway and n == 0:
-                entry["routes"] = [{"to": "0.0.0.0/0", "via": nic.gateway}]
-                dns = dns or (nic.gateway,)
+            if n == 0 and (routes := _routes(nic)):
+                entry["routes"] = routes
+                dns = dns or ((nic.gateway,) if nic.gateway else ())
             if dns:
                 entry["nameservers"] = {"addresses": list(dns)}
         else:
@@ -43,3 +42,10 @@ def network_config(nics: tuple[DesiredNic, ...], name_servers: tuple[str, ...] =
             entry["mtu"] = nic.mtu
         ethernets[f"eth{n}"] = entry
     return msgspec.json.format(msgspec.json.encode({"version": 2, "ethernets": ethernets}), indent=2).decode()
+
+
+def _routes(nic: DesiredNic) -> list[dict[str, str | bool]]:
+    routes: list[dict[str, str | bool]] = [{"to": "0.0.0.0/0", "via": nic.gateway}] if nic.gateway else []
+    if routes and nic.prefix == 32:
+        routes[0]["on-link"] = True
+    return [*routes, {"to": "::/0", "via": nic.gateway6}] if nic.gateway6 else routes

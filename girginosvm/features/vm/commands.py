@@ -6,12 +6,13 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, SafetyCheckFailed
-from girginosvm.core.fields import Name, NameOrId, field
+from girginosvm.core.fields import Name, NameOrId, VmRef, field
 from girginosvm.core.host_types import DiskSpec, ObservedNic
 from girginosvm.core.messages import event_text
 from girginosvm.core.pool_paths import default_format, disk_path
 from girginosvm.core.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
 from girginosvm.core.units import MIB
+from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
@@ -19,7 +20,7 @@ from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult, candidate_result
 from girginosvm.features.operation import service as operations
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm.desired_state import VmRef, tap_name
+from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
 from girginosvm.features.vm.service import (
     OperationStarted,
@@ -92,6 +93,14 @@ class CreateVm(Command, frozen=True, kw_only=True):
             "IPv4 address of the first interface; empty: the next free one.", max_length=15, form={"group": "network"}
         ),
     ] = ""
+    address6: Annotated[
+        str,
+        field("Its IPv6 address or /64; empty: the next free one.", max_length=49, since=2, form={"group": "network"}),
+    ] = ""
+    firewall: Annotated[
+        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
+        field("Preset of the firewall; auto: that of the network.", since=2, form={"group": "network"}),
+    ] = "auto"
     pool: Annotated[
         str, field("Storage pool for the first disk.", resource="pool", max_length=63, form={"group": "size"})
     ] = "default"
@@ -175,7 +184,9 @@ class CreateVm(Command, frozen=True, kw_only=True):
         placement = self._place(tx, pool, size, firmware)
         node, vm = placement.node, tx.new_id()
         disk_format = default_format(pool.path) if tx.version > 1 else "qcow2"
-        nic = networks.lease(tx, self.network, vm=vm, nic=0, address=self.address)
+        nic = networks.lease(
+            tx, self.network, vm=vm, nic=0, project=self.project, address=self.address, address6=self.address6
+        )
         save_placement(tx, vm, node, 1, placement.candidates)
         images.request_copy(tx, self.image, node)
         insert_vm(
@@ -213,6 +224,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
             full_copy=int(self.full_copy or disk_format == "raw"),
         )
         tx.insert("vm_nic", vm=vm, n=0, network=self.network, mac=nic.mac, address=nic.address, tap=tap_name(vm, 0))
+        firewalls.apply_preset_to_new_vm(tx, vm, self.firewall, self.network)
         operation = operations.start(
             tx, kind="vm.create", resource="vm", subject_id=vm, name=self.name, node=node, generation=1
         )
@@ -232,6 +244,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
             node=self.node,
             group=self.anti_affinity,
             required=not self.anti_affinity_soft,
+            excluded=networks.nodes_without(tx, [self.network]),
         )
         return nodes.place(tx, request, pool.nodes, group_members_by_node(tx, self.project, self.anti_affinity))
 
@@ -413,8 +426,9 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         filter; other interfaces have none."""
         if not row["generation"] or nic.tap != tap_name(self.vm, n):
             return "", ""
-        address = nic.addresses[0] if nic.addresses else ""
         lease = networks.restore_lease(
-            tx, nic.bridge, vm=self.vm, node=row["node"], nic=n, mac=nic.mac, address=address
+            tx, nic.bridge, vm=self.vm, node=row["node"], nic=n, mac=nic.mac, addresses=nic.addresses
         )
+        if n == 0:
+            firewalls.apply_preset_to_new_vm(tx, self.vm, "auto", lease.network)
         return lease.network, lease.address

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import hashlib
-from typing import Annotated, Final
+from typing import Final
 
 import msgspec
 
-from girginosvm.core.fields import field
 from girginosvm.core.messages import Message
-
-# The log has the id. A name that two projects use needs the project, too.
-VmRef = Annotated[str, field("VM, by name, project/name or ID.", resource="vm", min_length=1, max_length=127)]
 
 # Older requests to shut down or reboot are not carried out. Long enough for a host to boot or for a switch to be
 # replaced, and short enough that the user still expects the effect.
@@ -45,6 +41,10 @@ class DesiredNic(msgspec.Struct, frozen=True):
     prefix: int = 0
     gateway: str = ""
     dns: tuple[str, ...] = ()
+    assigned6: str = ""  # its lease: an address or a /64
+    address6: str = ""  # what the guest configures, with its prefix length
+    gateway6: str = ""
+    slaac: bool = False
 
 
 class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,6 +70,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     unmeasured_disks: tuple[
         tuple[int, str], ...
     ] = ()  # disks of an adopted VM without a known size, by number and path
+    firewall_revision: int = 0
     requested_ms: int = 0  # log time of the request for this generation; 0: it does not expire
     # The node's last report, since it reports differences only.
     reported_state: str = ""
@@ -93,7 +94,7 @@ class ImportedDisk(msgspec.Struct, frozen=True):
     full_copy: bool
 
 
-class ImportedNic(msgspec.Struct, frozen=True):
+class ImportedNic(msgspec.Struct, frozen=True, omit_defaults=True):
     """An interface of a VM that joins the cluster with its node. ``network``: name of its network; empty: it has
     none."""
 
@@ -102,6 +103,7 @@ class ImportedNic(msgspec.Struct, frozen=True):
     address: str
     tap: str
     bridge: str
+    address6: str = ""
 
 
 def tap_name(vm: str, nic: int) -> str:

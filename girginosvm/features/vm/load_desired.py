@@ -10,8 +10,12 @@ import msgspec
 
 from girginosvm.core.messages import Message, message
 from girginosvm.features.context import NodeContext
+from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.migration.disks import LeftoverKind
+from girginosvm.features.network import service as networks
+from girginosvm.features.network.definition import guest_gateway
+from girginosvm.features.network.ipv6 import guest_address
 from girginosvm.features.replica.service import is_device
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
 from girginosvm.state.reader import Reader
@@ -55,14 +59,8 @@ def _load(reader: Reader, context: NodeContext, condition: str) -> tuple[Desired
             (context.node, context.node),
         )
     )
-    nics = _group_by_vm(
-        reader.all(
-            "SELECT vm_nic.*, network.bridge, network.mtu, network.cidr, network.gateway, network.dns FROM vm "
-            "JOIN vm_nic ON vm_nic.vm = vm.id JOIN network ON network.id = vm_nic.network "
-            f"WHERE {condition} ORDER BY vm_nic.vm, vm_nic.n",
-            (context.node,),
-        )
-    )
+    nics = _group_by_vm(sorted(networks.interfaces(reader, condition, context.node), key=lambda nic: nic["n"]))
+    revisions = firewalls.revisions(reader, condition, context.node)
     image_directory = str(context.image_path(""))
     unmeasured = _group_by_vm(
         reader.all(
@@ -76,6 +74,7 @@ def _load(reader: Reader, context: NodeContext, condition: str) -> tuple[Desired
     return tuple(
         msgspec.structs.replace(
             _desired_vm(row, disks.get(row["id"], []), nics.get(row["id"], []), context, image_directory),
+            firewall_revision=revisions.get(row["id"], 0),
             unmeasured_disks=tuple((disk["n"], disk["path"]) for disk in unmeasured.get(row["id"], [])),
         )
         for row in rows
@@ -163,14 +162,20 @@ def _prefix(cidr: str) -> int:
 
 
 def _nic(row: dict[str, Any]) -> DesiredNic:
+    is_routed = row["kind"] == "routed"
+    prefix6 = (row["address6"] if is_routed else row["cidr6"]).partition("/")[2] or "128"
     return DesiredNic(
         mac=row["mac"],
         tap=row["tap"],
         bridge=row["bridge"],
         mtu=row["mtu"],
         address=row["address"],
-        prefix=_prefix(row["cidr"]),
-        gateway=row["gateway"],
+        prefix=32 if is_routed and not row["gateway"] else _prefix(row["cidr"]),
+        gateway=guest_gateway(row),
+        assigned6=row["address6"],
+        address6=f"{guest_address(row['address6'])}/{prefix6}" if row["address6"] else "",
+        gateway6=row["gateway6"],
+        slaac=bool(row["slaac"]),
         dns=tuple(msgspec.json.decode(row["dns"])),
     )
 

@@ -11,7 +11,10 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import field
 from girginosvm.core.messages import event_text
+from girginosvm.features.firewall import service as firewalls
+from girginosvm.features.firewall.rules import FirewallPolicy
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.ipv6 import assign_ipv6
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
@@ -57,6 +60,7 @@ class ImportVm(Command, frozen=True, kw_only=True):
     anti_affinity_soft: Annotated[bool, field("Whether it may share a node with other VMs of the group.")] = False
     disks: Annotated[tuple[ImportedDisk, ...], field("Disks.", max_length=64)] = ()
     nics: Annotated[tuple[ImportedNic, ...], field("Network interfaces.", max_length=64)] = ()
+    firewall: Annotated[FirewallPolicy | None, field("Firewall, with the rules of its groups.", since=2)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -123,6 +127,12 @@ class ImportVm(Command, frozen=True, kw_only=True):
             )
             if nic.address:
                 networks.import_lease(tx, network, nic.address, vm=self.id, node=self.node, nic=n, mac=nic.mac)
+            if nic.address6:
+                assign_ipv6(
+                    tx, networks.get_network(tx, network), vm=self.id, nic=n, mac=nic.mac, requested=nic.address6
+                )
+        if self.firewall is not None:
+            firewalls.store(tx, self.id, self.firewall)
         tx.event("vm.brought", "vm", self.id, event_text("vm.brought", name=self.name))
         return {"vm": self.id}
 
@@ -166,7 +176,9 @@ def vms_to_import(reader: Reader, node: str, decrypt: Callable[[str], str]) -> t
             "LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
             (row["id"],),
         )
-        commands.append(_import_command(row, disks, nics, decrypt))
+        ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", row["id"])}
+        command = _import_command(row, disks, [nic | {"address6": ipv6.get(nic["mac"], "")} for nic in nics], decrypt)
+        commands.append(msgspec.structs.replace(command, firewall=firewalls.policy_without_groups(reader, row["id"])))
     return tuple(commands)
 
 
@@ -199,6 +211,7 @@ def _import_command(
                     "network": nic["network_name"],
                     "mac": nic["mac"],
                     "address": nic["address"],
+                    "address6": nic["address6"],
                     "tap": nic["tap"],
                     "bridge": nic["bridge"],
                 }

@@ -8,6 +8,7 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.units import MIB
 from girginosvm.features.image import service as images
+from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import main_reason, summarize
 from girginosvm.features.node.placement_types import PlacementRequest
@@ -53,6 +54,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     firmware: Annotated[Literal["auto", "bios", "uefi"], field("Firmware; auto: the one that the image needs.")] = (
         "auto"
     )
+    network: Annotated[str, field("Network of the first interface.", resource="network", max_length=63)] = ""
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
     node: Annotated[
         str, field("Node to place the VM on; empty: the cluster chooses one.", resource="node", max_length=63)
@@ -73,6 +75,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
             node=self.node,
             group=self.anti_affinity,
             required=not self.anti_affinity_soft,
+            excluded=networks.nodes_without(reader, [self.network]),
         )
         result = nodes.preview_placement(
             reader, request, pool.nodes, group_members_by_node(reader, self.project, self.anti_affinity)

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, PowerState
 from girginosvm.core.messages import Message, message
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
 
@@ -257,7 +257,15 @@ def _is_expired(desired: DesiredVm, observed: ObservedVm) -> bool:
     return is_old and not observed.request_confirmed
 
 
+def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:
+    """The taps whose filter is in force, with the newest rules of the VM's firewall."""
+    revisions = {spec.tap: spec.revision for spec in filters}
+    return frozenset(nic.tap for vm in vms for nic in vm.nics if revisions.get(nic.tap, -1) >= vm.firewall_revision)
+
+
 def _network_not_ready(desired: DesiredVm, observed: ObservedVm) -> Message | None:
+    if observed.domain is not None and observed.domain.power is PowerState.RUNNING:
+        return None
     for nic in desired.nics:
         if nic.bridge not in observed.bridges:
             return message("step.bridge", bridge=nic.bridge)

@@ -6,14 +6,15 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, NotFound
-from girginosvm.core.fields import field
+from girginosvm.core.fields import VmRef, field
 from girginosvm.core.units import GIB, MIB
+from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import shown_text
 from girginosvm.features.operation.queries import to_response as operation_to_response
 from girginosvm.features.operation.responses import ErrorInfo, Operation
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, VmRef
+from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -91,6 +92,12 @@ class _Overlay(msgspec.Struct, frozen=True):
 
     stale_nodes: frozenset[str]
     duplicates: dict[str, ErrorInfo]
+
+
+def _managed(reader: Reader) -> str:
+    """``_MANAGED``, with IPv6 addresses from feature level 2 on."""
+    ipv6 = " || ifnull((SELECT ' ' || group_concat(text, ' ') FROM lease6 WHERE lease6.vm = vm.id), '')"
+    return _MANAGED.replace(" AS addresses", f"{ipv6} AS addresses") if reader.level > 1 else _MANAGED
 
 
 def _overlay(reader: Reader) -> _Overlay:
@@ -212,7 +219,7 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
     foreign: Annotated[bool, field("Include unmanaged VMs.")] = False
 
     def fetch(self, reader: Reader) -> Vms:
-        sql = f"{_MANAGED} UNION ALL {_UNMANAGED}" if self.foreign else _MANAGED
+        sql = f"{_managed(reader)} UNION ALL {_UNMANAGED}" if self.foreign else _managed(reader)
         overlay = _overlay(reader)
         rows, cursor = fetch_page(
             reader,
@@ -243,7 +250,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> VmDetail:
         overlay = _overlay(reader)
-        row = reader.one(f"SELECT * FROM ({_MANAGED}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm))
+        row = reader.one(f"SELECT * FROM ({_managed(reader)}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm))
         if row is None:
             raise NotFound("vm-missing", f"there is no VM {self.vm}")
         details = reader.one("SELECT * FROM vm WHERE id = ?", (self.vm,)) or {}
@@ -286,7 +293,18 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
         "FROM vm_nic LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
         (vm,),
     )
-    return [Nic(row["mac"], row["network_name"] or "", row["on_bridge"], row["address"], row["tap"]) for row in rows]
+    ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", vm)}
+    return [
+        Nic(
+            row["mac"],
+            row["network_name"] or "",
+            row["on_bridge"],
+            row["address"],
+            row["tap"],
+            ipv6.get(row["mac"], ""),
+        )
+        for row in rows
+    ]
 
 
 def _operations(reader: Reader, vm: str) -> list[Operation]:

@@ -146,7 +146,7 @@ class VmReconciler:
         filtered_taps: frozenset[str] = frozenset()
         with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
             bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
-            filtered_taps = frozenset(rule.tap for rule in await host.filter.observe())
+            filtered_taps = plans.current_taps(vms, await host.filter.observe())
         full_pools = await self._full_pools(vms, domains)
         return _HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools)
 

@@ -105,6 +105,7 @@ class ReportVm(
         if row["doomed"] == "keep":
             storage.retain_disks(tx, self.vm, row["name"], self.node, disks_never_created=self.disks_never_created)
         operations.finish(tx, self.vm, self.observed_generation)
+        operations.fail_parts(tx, self.vm)
         networks.release(tx, self.vm)
         for table in ("vm_disk", "vm_nic", "vm_found", "placement"):
             tx.execute(f"DELETE FROM {table} WHERE vm = ?", (self.vm,))

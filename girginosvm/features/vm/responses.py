@@ -26,6 +26,7 @@ class Nic(msgspec.Struct, frozen=True):
     bridge: str
     address: str
     tap: str
+    address6: str = ""
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True):

@@ -127,7 +127,8 @@ class StepRunner:
             acceleration=self.acceleration,
             disks=(*disks, seed),
             nics=tuple(
-                NicSpec(nic.mac, nic.bridge, nic.tap, (nic.address,) if nic.address else (), nic.mtu) for nic in vm.nics
+                NicSpec(nic.mac, nic.bridge, nic.tap, tuple(filter(None, (nic.address, nic.assigned6))), nic.mtu)
+                for nic in vm.nics
             ),
             serial_log=str(self._context.serial_log_path(vm.id)),
             serial_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.serial")),

@@ -1,4 +1,4 @@
-"""Volumes, bridges and packet filter of the fake host. For images and seeds it uses the real drivers."""
+"""Volumes and bridges of the fake host. For images and seeds it uses the real drivers."""
 
 from __future__ import annotations
 
@@ -9,11 +9,9 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import (
-    AntiSpoofRule,
     BridgeSpec,
     HostNetwork,
     HostNetworkUsage,
-    ManagementEndpoints,
     ObservedBridge,
     ObservedVolume,
     PoolFacts,
@@ -157,30 +155,3 @@ class FakeBridges:
             for address in map(IPv4Interface, bridge.addresses)
         )
         return HostNetworkUsage(own.devices, (*own.networks, *from_bridges))
-
-
-class FakeFilter:
-    """Rules are in the section ``guards``."""
-
-    def __init__(self, state: FakeHostState) -> None:
-        self._state = state
-
-    async def observe(self) -> tuple[AntiSpoofRule, ...]:
-        await self._state.apply_faults("filter.observe")
-        records = self._state.section("guards").get("in_force", [])
-        rules = (msgspec.convert(record, AntiSpoofRule) for record in records)
-        return tuple(sorted(rules, key=lambda rule: rule.tap))
-
-    async def apply(self, rules: tuple[AntiSpoofRule, ...]) -> None:
-        await self._state.apply_faults("filter.apply")
-        with self._state.edit("guards") as section:
-            section["in_force"] = msgspec.to_builtins(rules)
-
-    async def block_management_ports(self, management: ManagementEndpoints) -> bool:
-        await self._state.apply_faults("filter.block_management_ports")
-        desired = msgspec.to_builtins(management)
-        if self._state.section("guards").get("closed") == desired:
-            return False
-        with self._state.edit("guards") as section:
-            section["closed"] = desired
-        return True

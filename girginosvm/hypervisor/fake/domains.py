@@ -182,6 +182,11 @@ class FakeDomains:
             record.defined = msgspec.structs.replace(record.defined, managed=True, generation=generation)
             domains[vm] = msgspec.to_builtins(record)
 
+    async def guest_addresses(self, vm: str) -> dict[str, tuple[str, ...]]:
+        """Tests can write the section ``guest_addresses``."""
+        await self._state.apply_faults("domains.guest_addresses")
+        return {mac: tuple(addresses) for mac, addresses in self._state.section("guest_addresses").get(vm, {}).items()}
+
     async def disk_sizes(self, vm: str) -> dict[str, int]:
         """Return the size of each disk; 10 GiB for one that is no volume of ours."""
         await self._state.apply_faults("domains.disk_sizes")

@@ -13,16 +13,19 @@ from girginosvm.hypervisor.drivers import (
     Images,
     Leases,
     Migrations,
+    Neighbours,
     PacketFilter,
     Replicas,
+    Routing,
     Volumes,
 )
 from girginosvm.hypervisor.failpoints import with_failpoints
-from girginosvm.hypervisor.fake.devices import FakeBridges, FakeFilter, FakeVolumes
+from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.leases import FakeLeases
 from girginosvm.hypervisor.fake.migration import FakeMigrations
+from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.lease.files import LeaseFiles
@@ -46,6 +49,8 @@ class FakeHost:
         self.seeds: CloudInitSeeds = with_failpoints(CloudInitIso(), "seeds")
         self.bridges: Bridges = with_failpoints(FakeBridges(self.state), "bridges")
         self.filter: PacketFilter = with_failpoints(FakeFilter(self.state), "filter")
+        self.routing: Routing = with_failpoints(FakeRouting(self.state), "routing")
+        self.neighbours: Neighbours = with_failpoints(FakeNeighbours(self.state), "neighbours")
         self.facts: Facts = with_failpoints(FakeFacts(self.state), "facts")
 
     async def close(self) -> None:

@@ -7,7 +7,7 @@ import asyncio
 from girginosvm.core.errors import disk_error
 from girginosvm.core.leases import LeaseSpec, ObservedLease
 from girginosvm.hypervisor.lease.files import LeaseFiles
-from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_taps
+from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subjects
 
 
 class HostLeases:
@@ -25,7 +25,7 @@ class HostLeases:
     async def ensure(self, spec: LeaseSpec) -> None:
         """See ``Leases``."""
         async with self._lock:
-            await self._filter.enforce(enforced_taps((self._files.specs() | {spec.vm: spec}).values()))
+            await self._filter.enforce(enforced_subjects((self._files.specs() | {spec.vm: spec}).values()))
             try:
                 self._files.write_spec(spec)
             except OSError as error:
@@ -36,5 +36,5 @@ class HostLeases:
         async with self._lock:
             specs = self._files.specs()
             if specs.pop(vm, None) is not None:
-                await self._filter.enforce(enforced_taps(specs.values()))
+                await self._filter.enforce(enforced_subjects(specs.values()))
                 self._files.remove(vm)

@@ -21,7 +21,7 @@ from girginosvm.core.host_port import parse_host_port
 from girginosvm.core.leases import LeaseSpec
 from girginosvm.core.logger import Logger
 from girginosvm.hypervisor.lease.files import LeaseFiles
-from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_taps
+from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subjects
 
 _IDLE_INTERVAL_S: Final = 1.0
 _ATTEMPTS: Final = 4  # in the first half of the interval
@@ -87,10 +87,10 @@ class Guard(asyncio.DatagramProtocol):
         number, requested_ms = secrets.randbits(32), self._clock.monotonic_ms()
         if not await self._filter.begin_renewal(number, int(wait_ms * leases.RENEWAL_LIMIT)):
             self._log.warning("guard.filter-missing", detail="another program has deleted the nftables table")
-            await self._filter.enforce(enforced_taps(self._files.specs().values()))
+            await self._filter.enforce(enforced_subjects(self._files.specs().values()))
             return interval_s / _ATTEMPTS
         granted = await self._request(held, interval_s / 2)
-        durations_ms = {tap: int(spec.wait_ms * leases.DURATION) for spec in granted for tap in spec.taps}
+        durations_ms = {name: int(spec.wait_ms * leases.DURATION) for spec in granted for name in spec.subjects}
         if granted and await self._filter.renew(number, durations_ms):
             for spec in granted:
                 self._files.record_renewal(spec.vm, requested_ms)

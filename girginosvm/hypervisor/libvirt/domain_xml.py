@@ -33,6 +33,14 @@ AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
 _UNITS: Final = {"b": 1, "bytes": 1, "KiB": 1 << 10, "k": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
 _DOMAIN_TYPES: Final = {Acceleration.KVM: "kvm", Acceleration.TCG: "qemu"}
 _MAX_TAP_BYTES: Final = 15  # IFNAMSIZ - 1
+# Options of a disk by the beginning of its path. DRBD fails only while no copy is usable, and a guest that saw the
+# error would make its file system read-only.
+_DRIVER_OPTIONS: Final = (
+    ("cache", "none", "/dev/"),
+    ("io", "native", "/dev/"),
+    ("error_policy", "stop", "/dev/drbd"),
+    ("rerror_policy", "stop", "/dev/drbd"),
+)
 
 ET.register_namespace(METADATA_KEY, METADATA_URI)
 
@@ -214,10 +222,8 @@ def set_disk_path(disk: ET.Element, path: str) -> None:
         source.attrib.pop("dev" if not is_device else "file", None)
         source.set("dev" if is_device else "file", path)
     for driver in disk.iterfind("driver"):
-        if path.startswith("/dev/drbd"):  # it fails only while no copy is usable; a guest would remount it read-only
-            driver.attrib.update(error_policy="stop", rerror_policy="stop")
-        for name, value in (("cache", "none"), ("io", "native")):
-            if is_device:
+        for name, value, prefix in _DRIVER_OPTIONS:
+            if path.startswith(prefix):
                 driver.set(name, value)
             elif driver.get(name) == value:
                 del driver.attrib[name]

@@ -113,6 +113,12 @@ class LibvirtDomains:
             vm, f"measuring the disks of {vm}", lambda connection: _disk_sizes(connection, vm)
         )
 
+    async def guest_addresses(self, vm: str) -> dict[str, tuple[str, ...]]:
+        """Return the IP addresses by MAC address, as the guest agent reports them."""
+        return await self._call_for_vm(
+            vm, f"asking {vm} for its addresses", lambda connection: _guest_addresses(connection, vm), timeout_s=6
+        )
+
     def events(self) -> AsyncIterator[DomainEvent]:
         """Yield lifecycle, reboot and agent events, and one with an empty id after each new connection."""
         return self._connection.events()
@@ -198,6 +204,13 @@ def _disk_sizes(connection: Any, vm: str) -> dict[str, int]:
         with contextlib.suppress(libvirt.libvirtError):  # its file is missing, or the storage does not report a size
             sizes[disk.path] = int(domain.blockInfo(disk.target)[0])
     return sizes
+
+
+def _guest_addresses(connection: Any, vm: str) -> dict[str, tuple[str, ...]]:
+    interfaces = require_domain(connection, vm).interfaceAddresses(libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT)
+    return {
+        item["hwaddr"]: tuple(own["addr"] for own in item["addrs"]) for item in interfaces.values() if item["addrs"]
+    }
 
 
 def _define(connection: Any, spec: DomainSpec) -> None:

@@ -14,8 +14,10 @@ from girginosvm.hypervisor.drivers import (
     Images,
     Leases,
     Migrations,
+    Neighbours,
     PacketFilter,
     Replicas,
+    Routing,
     Volumes,
 )
 from girginosvm.hypervisor.failpoints import with_failpoints
@@ -26,8 +28,10 @@ from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 from girginosvm.hypervisor.libvirt.facts import LibvirtFacts
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
-from girginosvm.hypervisor.net.anti_spoofing import NftAntiSpoofing
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
+from girginosvm.hypervisor.net.neighbours import HostNeighbours
+from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
+from girginosvm.hypervisor.net.routing import KernelRouting
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
@@ -57,7 +61,9 @@ class LibvirtHost:
         self.images: Images = with_failpoints(ImageStore(image_sources, check=qemu_img.check), "images")
         self.seeds: CloudInitSeeds = with_failpoints(CloudInitIso(), "seeds")
         self.bridges: Bridges = with_failpoints(NetlinkBridges(), "bridges")
-        self.filter: PacketFilter = with_failpoints(NftAntiSpoofing(), "filter")
+        self.filter: PacketFilter = with_failpoints(NftPacketFilter(), "filter")
+        self.routing: Routing = with_failpoints(KernelRouting(), "routing")
+        self.neighbours: Neighbours = with_failpoints(HostNeighbours(), "neighbours")
         self.facts: Facts = with_failpoints(LibvirtFacts(self._observer, runtime_dir, node_name=node_name), "facts")
 
     async def close(self) -> None:

@@ -1,1 +1,1 @@
-"""Bridges through netlink, anti-spoofing rules through nftables."""
+"""Bridges, routes and tunnels through netlink; filters through nftables."""

@@ -17,6 +17,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.networks import bridge_conflict
+from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.process import run, run_checked
 
 _MANAGED_ALIAS: Final = "girginosvm"  # the alias of a bridge that we created and may delete
@@ -197,7 +198,11 @@ def _uses(link: Any) -> HostNetworkUsage:
         networks.append(HostNetwork(str(network), names.get(address["index"], ""), own))
     for route in link.get_routes(family=_IPV4):
         # The kernel's own routes belong to addresses. Default routes, also split into two halves, name no network.
-        if route["type"] == _UNICAST and route["proto"] != _KERNEL_PROTOCOL and route["dst_len"] > 1:
+        if (
+            route["type"] == _UNICAST
+            and route["proto"] not in (_KERNEL_PROTOCOL, marks.PROTOCOL)
+            and route["dst_len"] > 1
+        ):
             device = names.get(route.get_attr("RTA_OIF"), "several devices")
             networks.append(HostNetwork(f"{route.get_attr('RTA_DST')}/{route['dst_len']}", device))
     others = sorted(str(interface.get_attr("IFLA_IFNAME")) for interface in links if _link_kind(interface) != "bridge")

@@ -13,6 +13,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.features.context import NodeContext
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.ha.reconciler import FailoverReconciler
 from girginosvm.features.image.service import file_name
 from girginosvm.features.migration.reconciler import MigrationReconciler
@@ -20,10 +21,11 @@ from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reconciler import ReplicaReconciler
 from girginosvm.features.vm.reconciler import VmReconciler
-from girginosvm.hypervisor.fake.devices import FakeBridges, FakeFilter, FakeVolumes
+from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
+from girginosvm.hypervisor.fake.network import FakeFilter, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
@@ -34,7 +36,14 @@ from girginosvm.state.state_machine import SqliteStateMachine
 from tests.simulation.failover.simulated_drivers import MemoryState, NoEffect, SimulatedMigrations
 from tests.support.feature_engine import START_MS
 
-RECONCILERS = (NetworkReconciler, VmReconciler, ReplicaReconciler, MigrationReconciler, FailoverReconciler)
+RECONCILERS = (
+    NetworkReconciler,
+    FirewallReconciler,
+    VmReconciler,
+    ReplicaReconciler,
+    MigrationReconciler,
+    FailoverReconciler,
+)
 READS = ("observe", "problem", "progress", "facts", "networks")
 COMMIT_TIMEOUT_S = 3
 
@@ -149,6 +158,7 @@ class SimulatedNode:
             seeds=NoEffect(),
             bridges=FakeBridges(self.state),
             filter=FakeFilter(self.state),
+            routing=FakeRouting(self.state),
             facts=FakeFacts(self.state),
         )
         self._controllers = controllers = ControllerManager(self._log)

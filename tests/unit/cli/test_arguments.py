@@ -84,7 +84,7 @@ def test_every_help_example_parses(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     for example in command["examples"]:
-        for name in re.findall(r"\w+\.pem", example):
+        for name in re.findall(r"\w+\.(?:pem|json|yaml)", example):
             Path(name).write_text("a certificate or key")
         line, _, stdin = example.partition(" <<< ")
         monkeypatch.setattr(sys, "stdin", io.StringIO(f"{stdin}\n"))

@@ -54,7 +54,7 @@ def tab(agent: Any, tmp_path: Path) -> Any:
 
 
 def test_tab_completes_commands_flags_choices_and_codes(tab: Any) -> None:
-    assert tab("v") == ["vm"]
+    assert tab("v") == ["vm", "vpc"]
     assert {"create", "list", "delete", "serial"} <= set(tab("vm", ""))
     assert tab("vm", "create", "--mem") == ["--memory"]
     assert tab("vm", "create", "--firmware", "") == ["auto", "bios", "uefi"]

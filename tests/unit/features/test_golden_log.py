@@ -19,7 +19,15 @@ LOGS = ROOT / "tests/golden/log"
 THIS = LOGS / f"{__version__}.log"
 # What only the node that was asked can turn into a command that does something; and a level that no release has yet
 # (tests/unit/state/test_feature_level.py goes there).
-NEVER_DONE = {"PullImage", "RaiseLevel", "SetCertificate", "OrderCertificate", "PrepareVm"}
+NEVER_DONE = {
+    "PullImage",
+    "RaiseLevel",
+    "SetCertificate",
+    "OrderCertificate",
+    "PrepareVm",
+    "SyncAddresses",
+    "RepairAddresses",
+}
 
 
 def test_golden_log_matches_this_release():

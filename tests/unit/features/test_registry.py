@@ -189,4 +189,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
         [reconciler.name for reconciler in feature_reconcilers(REGISTRY, context, without_quorum=phase)]
         for phase in (True, False)
     ]
-    assert phases == [["network", "vm", "replica"], ["node", "storage", "image", "migration", "evacuation", "ha"]]
+    assert phases == [
+        ["network", "vm", "firewall", "ipam", "arpguard", "replica"],
+        ["node", "storage", "image", "migration", "evacuation", "ha"],
+    ]

@@ -2,30 +2,48 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import AntiSpoofRule, ManagementEndpoints
-from girginosvm.hypervisor.net.anti_spoofing import ruleset
+from girginosvm.core.host_types import InterfaceFilter, ManagementEndpoints
+from girginosvm.core.network_types import FirewallSpec, PacketRule
+from girginosvm.hypervisor.net import filter_table
 from girginosvm.hypervisor.net.management_ports import management_rules
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "nft"
-ONE = AntiSpoofRule("gvm0a1b2c3d4e5", "52:54:00:00:00:01", ("192.0.2.10", "192.0.2.11"))
-TWO = AntiSpoofRule("gvmffffffffff0", "52:54:00:00:00:02", ())
+RULES = (
+    PacketRule("in", "accept", "tcp", ((80, 80), (8000, 8100)), ("10.0.0.0/8", "fd00::/8")),
+    PacketRule("in", "drop"),
+)
+FIREWALL = FirewallSpec(RULES, "br0", 7)
+ONE = InterfaceFilter("gvm0a1b2c3d4e5", "52:54:00:00:00:01", ("192.0.2.10", "2001:db8:0:1::/64"), FIREWALL)
+TWO = InterfaceFilter("gvmffffffffff0", "52:54:00:00:00:02", ())
+
+
+def ruleset(filters: tuple[InterfaceFilter, ...]) -> str:
+    table = filter_table.build(filters, [spec.firewall for spec in filters if spec.firewall], "nf_conntrack_bridge")
+    return filter_table.script(filter_table.FilterTable(), table)
+
+
+def matches_golden(text: str, name: str) -> bool:
+    if os.environ.get("GOLDEN") == "write":
+        (GOLDEN / f"{name}.nft").write_text(text, encoding="utf-8")
+    return text == (GOLDEN / f"{name}.nft").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize(("name", "guards"), [("none", ()), ("two", (ONE, TWO))])
-def test_ruleset_matches_golden(name: str, guards: tuple[AntiSpoofRule, ...]) -> None:
-    assert ruleset(guards) == (GOLDEN / f"{name}.nft").read_text(encoding="utf-8")
+def test_ruleset_matches_golden(name: str, guards: tuple[InterfaceFilter, ...]) -> None:
+    assert matches_golden(ruleset(guards), name)
 
 
 def test_management_rules_match_golden() -> None:
     nodes = ManagementEndpoints(
         ("2001:db8::1", "192.0.2.20", "192.0.2.3", "192.0.2.3"), (1995, 4996), ("vnet7", "vnet0")
     )
-    assert management_rules(nodes) == (GOLDEN / "nodes.nft").read_text(encoding="utf-8")
+    assert matches_golden(management_rules(nodes), "nodes")
 
 
 @pytest.mark.parametrize(
@@ -46,15 +64,15 @@ def test_management_rules_refuse_invalid_tokens(nodes: ManagementEndpoints) -> N
 @pytest.mark.parametrize(
     "guard",
     [
-        AntiSpoofRule("eth0", ONE.mac, ()),
-        AntiSpoofRule('gvm"; flush ruleset', ONE.mac, ()),
-        AntiSpoofRule("gvm1", "52:54", ()),
-        AntiSpoofRule("gvm1", ONE.mac, ("::1",)),
-        AntiSpoofRule("gvm1", ONE.mac, ("0/0 } accept",)),
-        AntiSpoofRule("gvm1\n", ONE.mac, ()),
+        InterfaceFilter("eth0", ONE.mac, ()),
+        InterfaceFilter('gvm"; flush ruleset', ONE.mac, ()),
+        InterfaceFilter("gvm1", "52:54", ()),
+        InterfaceFilter("gvm1", ONE.mac, ("fe80::1%a; flush ruleset",)),
+        InterfaceFilter("gvm1", ONE.mac, ("0/0 } accept",)),
+        InterfaceFilter("gvm1\n", ONE.mac, ()),
     ],
 )
-def test_ruleset_refuses_invalid_tokens(guard: AntiSpoofRule) -> None:
+def test_ruleset_refuses_invalid_tokens(guard: InterfaceFilter) -> None:
     with pytest.raises(HostError) as refused:
         ruleset((guard,))
     assert refused.value.code == "guard-invalid"

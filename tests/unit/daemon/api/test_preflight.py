@@ -13,8 +13,9 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.host_types import BridgeSpec
-from girginosvm.daemon.api.preflight import add_network, check_user_data
+from girginosvm.daemon.api.preflight import check_user_data
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.handlers import check_network
 from girginosvm.features.vm.commands import CreateVm
 from tests.support.feature_engine import ADMIN, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
@@ -73,12 +74,14 @@ def add_host_network(harness: ReconcilerHarness, cidr: str) -> None:
 async def test_network_that_conflicts_with_this_host_is_rejected(harness: ReconcilerHarness) -> None:
     add_host_network(harness, "10.66.0.0/16")
     with pytest.raises(Conflict, match=r"10.66.0.0/24 overlaps 10.66.0.0/16, which the host uses on eth0"):
-        await add_network(NETWORK, ADMIN, harness.context)
+        await check_network(harness.context, NETWORK, ADMIN)
     with pytest.raises(Conflict, match="eth0 exists, but is not a bridge"):
-        await add_network(AddNetwork(name="lan", bridge="eth0"), ADMIN, harness.context)
+        await check_network(harness.context, AddNetwork(name="lan", bridge="eth0"), ADMIN)
     host_network = AddNetwork(name="lan", bridge="br0", cidr="10.66.0.0/24")
-    assert await add_network(host_network, ADMIN, harness.context) == host_network  # for VMs on the host's own network
-    assert await add_network(NETWORK, JOINING_NODE, harness.context) == NETWORK  # it has the network already
+    assert (
+        await check_network(harness.context, host_network, ADMIN) == host_network
+    )  # for VMs on the host's own network
+    assert await check_network(harness.context, NETWORK, JOINING_NODE) == NETWORK  # it has the network already
 
 
 async def test_network_may_replace_one_that_was_just_removed(harness: ReconcilerHarness) -> None:
@@ -86,9 +89,9 @@ async def test_network_may_replace_one_that_was_just_removed(harness: Reconciler
     await harness.host.bridges.ensure(BridgeSpec("br-lab", NETWORK.cidr, NETWORK.gateway, nat=True))
     harness.engine.run(RemoveNetwork(network=removed))
     replacement = msgspec.structs.replace(NETWORK, name="new", bridge="br-new")
-    assert await add_network(replacement, ADMIN, harness.context) == replacement
+    assert await check_network(harness.context, replacement, ADMIN) == replacement
 
 
 async def test_address_range_is_normalized(harness: ReconcilerHarness) -> None:
     command = msgspec.structs.replace(NETWORK, cidr="10.66.0.0/255.255.255.0")
-    assert await add_network(command, ADMIN, harness.context) == NETWORK
+    assert await check_network(harness.context, command, ADMIN) == NETWORK

@@ -16,6 +16,7 @@ from tests.support.recorded_log import record_log
 CODES = [code for code in MESSAGES if code.startswith("event.")]
 # Messages that the recorded log does not contain.
 NOT_RECORDED = {
+    "event.network.restored",
     "event.cluster.level-raised",
     "event.cluster.recovered",
     "event.cluster.recovered.both",

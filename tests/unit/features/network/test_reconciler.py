@@ -63,7 +63,6 @@ async def test_changes_trigger_only_the_vm_reconciler(host: Host) -> None:
     create_vm(host.engine, "web")
     await host.round()
     assert host.woken == ["vm"]
-    assert [guard.addresses for guard in await host.room.host.filter.observe()] == [("192.168.196.2",)]
     await host.round()
     assert host.woken == ["vm"]
 

@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.reconciler import VmReconciler
 from girginosvm.features.vm.reports import ReportUnmanagedVms, split_report
@@ -36,7 +37,9 @@ async def test_many_unmanaged_vms_do_not_delay_other_vms(engine: Engine, tmp_pat
     harness, unmanaged = ReconcilerHarness(engine, tmp_path), domains(1001)
     with harness.host.state.edit("domains") as section:
         section.update({domain.id: msgspec.to_builtins(_Record(domain)) for domain in unmanaged})
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         create_vm(engine, "web")
         harness.trigger()
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM vm_found WHERE state = 'running'"), "it runs")
@@ -69,7 +72,9 @@ async def test_refused_list_of_unmanaged_vms_delays_no_vm(engine: Engine, tmp_pa
     harness.context.propose = refuse_unmanaged
     with harness.host.state.edit("domains") as section:
         section.update({domain.id: msgspec.to_builtins(_Record(domain)) for domain in domains(1)})
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         create_vm(engine, "web")
         harness.trigger()
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM vm_found WHERE state = 'running'"), "it runs")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from girginosvm.core.host_types import PoolFacts
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.power import StartVm
@@ -23,7 +24,9 @@ async def test_guest_on_full_disk_resumes_when_space_is_free(engine: Engine, tmp
         return PoolFacts(path, 1 << 40, free_bytes[0])
 
     harness.host.volumes.facts = facts  # type: ignore[method-assign]
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         vm = create_vm(engine, "web")["vm"]
         harness.trigger()
         await harness.wait_for(
@@ -53,7 +56,9 @@ async def test_guest_on_thick_volume_resumes_though_its_volume_group_is_full(eng
         return PoolFacts(path, 1 << 40, 0)
 
     harness.host.volumes.facts = facts  # type: ignore[method-assign]
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         vm = create_vm(engine, "web", pool=find_pool(engine, "thick"))["vm"]
         harness.trigger()
         sql = "SELECT 1 FROM vm_found WHERE state = 'running' AND generation = ?"

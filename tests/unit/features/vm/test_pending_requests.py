@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import Conflict
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.vm.commands import DestroyVm
@@ -121,7 +122,9 @@ async def test_returning_node_handles_old_requests(
 ) -> None:
     engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         web = create_vm(engine, "web")["vm"]
         harness.trigger()
         await harness.wait_for(

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.queries import find_id as network_id
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.storage.queries import find_id as pool_id
@@ -25,7 +26,11 @@ async def harness(engine: Engine, tmp_path: Path) -> AsyncIterator[ReconcilerHar
     """A node with running VM and network reconcilers."""
     engine.image = engine.furnish()
     new_harness = ReconcilerHarness(engine, tmp_path)
-    async with new_harness.run_reconcilers(NetworkReconciler(new_harness.context), VmReconciler(new_harness.context)):
+    async with new_harness.run_reconcilers(
+        NetworkReconciler(new_harness.context),
+        FirewallReconciler(new_harness.context),
+        VmReconciler(new_harness.context),
+    ):
         yield new_harness
 
 
@@ -144,7 +149,9 @@ async def test_failed_vm_is_reported_retried_and_blocks_no_other(harness: Reconc
 async def test_reboot_is_not_repeated_after_crash_before_report(engine: Engine, tmp_path: Path) -> None:
     engine.image = engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         vm = await running(harness, "web")
     response = harness.run(RebootVm(vm=vm))
     harness.block_reports = True
@@ -159,7 +166,9 @@ async def test_reboot_is_not_repeated_after_crash_before_report(engine: Engine, 
 async def test_stopped_vm_is_started_and_not_rebooted(engine: Engine, tmp_path: Path) -> None:
     engine.image = engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         vm = await running(harness, "web")
     harness.kill_vm(vm)
     response = harness.run(RebootVm(vm=vm))

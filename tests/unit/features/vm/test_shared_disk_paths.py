@@ -10,6 +10,7 @@ import pytest
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.core.units import GIB
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.commands import AdoptVm, DestroyVm
@@ -88,7 +89,9 @@ async def test_disks_of_adopted_vm_have_a_size(engine: Engine, tmp_path: Path) -
         disks=(DiskSpec("/srv/a.img", "raw", "vda"),),
     )
     FakeDomains(harness.host.state).add_domain(domain)
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM vm_foreign"), "it to be seen")
         harness.run(AdoptVm(vm=domain.id))
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM vm_disk WHERE size_bytes = ?", 10 * GIB), "its size")

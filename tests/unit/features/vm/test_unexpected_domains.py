@@ -9,7 +9,8 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.host_types import AntiSpoofRule, ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, ObservedNic, PowerState
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.commands import AdoptVm, DestroyVm
 from girginosvm.features.vm.desired_state import tap_name
@@ -72,7 +73,9 @@ async def test_returned_vm_is_listed_left_alone_and_adopted(tmp_path: Path) -> N
     try:
         create_cluster(old_engine)
         async with old_harness.run_reconcilers(
-            NetworkReconciler(old_harness.context), VmReconciler(old_harness.context)
+            NetworkReconciler(old_harness.context),
+            FirewallReconciler(old_harness.context),
+            VmReconciler(old_harness.context),
         ):
             vm = create_vm(old_engine, "web", memory_mb=128, address=ADDRESS)["vm"]
             old_harness.trigger()
@@ -81,7 +84,9 @@ async def test_returned_vm_is_listed_left_alone_and_adopted(tmp_path: Path) -> N
             )
         create_cluster(new_engine)
         async with new_harness.run_reconcilers(
-            NetworkReconciler(new_harness.context), VmReconciler(new_harness.context)
+            NetworkReconciler(new_harness.context),
+            FirewallReconciler(new_harness.context),
+            VmReconciler(new_harness.context),
         ):
             await new_harness.wait_for(lambda: new_harness.row("SELECT 1 FROM vm_foreign"), "it to be said")
             (response,) = ListVms(foreign=True).fetch(new_engine.reader).items
@@ -107,7 +112,7 @@ async def test_returned_vm_is_listed_left_alone_and_adopted(tmp_path: Path) -> N
             nic = new_harness.row("SELECT * FROM vm_nic WHERE vm = ?", vm)
             lease = new_harness.row("SELECT text, mac FROM lease WHERE vm = ?", vm)
             assert (nic["address"], lease) == (ADDRESS, {"text": ADDRESS, "mac": nic["mac"]})
-            assert await new_harness.host.filter.observe() == (AntiSpoofRule(nic["tap"], nic["mac"], (ADDRESS,)),)
+            assert await new_harness.host.filter.observe() == (InterfaceFilter(nic["tap"], nic["mac"], (ADDRESS,)),)
             new_engine.run(DestroyVm(vm=vm, force=True))
             new_harness.trigger()
             await new_harness.wait_for(

@@ -8,6 +8,7 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import NoQuorum
+from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.power import StartVm, StopVm
 from girginosvm.features.vm.reconciler import VmReconciler
@@ -37,7 +38,9 @@ def power(harness: ReconcilerHarness) -> list[str]:
 @pytest.fixture
 async def vm(harness: ReconcilerHarness) -> str:
     """One that runs, on a node that then loses the others; its agent is not at work."""
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         vm_id = str(create_vm(harness.engine, "web")["vm"])
         harness.trigger()
         await harness.wait_for(
@@ -60,12 +63,16 @@ async def test_vms_start_after_a_reboot_of_the_host(harness: ReconcilerHarness, 
     for lost in ("bridges", "guards"):
         with harness.host.state.edit(lost) as section:
             section.clear()
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         await harness.wait_for(lambda: power(harness) == ["running"], "it runs again")
 
 
 async def test_guest_that_shut_down_stays_off(harness: ReconcilerHarness, vm: str) -> None:
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         FakeDomains(harness.host.state).kill(vm, reason="shutdown")
         other = str(create_vm(harness.engine, "db")["vm"])
         harness.trigger()
@@ -99,7 +106,9 @@ async def test_cancelled_request_is_not_carried_out(harness: ReconcilerHarness, 
 
     harness.context.check_ownership = check_ownership
     harness.engine.run(StopVm(vm=vm, force=True))
-    async with harness.run_reconcilers(NetworkReconciler(harness.context), VmReconciler(harness.context)):
+    async with harness.run_reconcilers(
+        NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
+    ):
         await harness.wait_for(lambda: calls, "the question")
         other = str(create_vm(harness.engine, "db")["vm"])
         harness.trigger()

@@ -1,0 +1,113 @@
+"""Types of firewalls, routing and neighbour discovery, which features and drivers share."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+# The gateway of routed networks and VPCs is the same on every node, so that a guest notices nothing of a migration.
+GATEWAY_MAC: Final = "02:67:76:00:00:01"
+LINK_GATEWAY: Final = "169.254.0.1"  # for addresses without a network
+LINK_GATEWAY6: Final = "fe80::1"
+VXLAN_PORT: Final = 4789
+
+Direction = Literal["in", "out"]
+Verdict = Literal["accept", "drop"]
+IpProtocol = Literal["any", "tcp", "udp", "icmp", "sctp", "gre", "esp", "ah"]
+
+
+class PacketRule(msgspec.Struct, frozen=True, cache_hash=True):
+    """A rule of a firewall. ``ports`` are ranges of destination ports; empty: all. ``remote`` has the networks of the
+    other side, which do not overlap; None: all."""
+
+    direction: Direction
+    action: Verdict
+    protocol: IpProtocol = "any"
+    ports: tuple[tuple[int, int], ...] = ()
+    remote: tuple[str, ...] | None = None
+
+
+class FirewallSpec(msgspec.Struct, frozen=True):
+    """The firewall of an interface. The first rule that matches a new connection decides.
+
+    Connections are tracked in the ``zone`` of the bridge, since networks may have the same addresses.
+    ``adopts_connections``: the VM has just arrived, with TCP connections that this host has not seen yet.
+    """
+
+    rules: tuple[PacketRule, ...]
+    bridge: str
+    zone: int
+    is_vpc: bool = False
+    adopts_connections: bool = False
+
+
+class GatewayPin(msgspec.Struct, frozen=True):
+    """Only ``macs`` may claim ``address`` on these ports of a bridge."""
+
+    id: str
+    bridge: str
+    address: str
+    macs: tuple[str, ...]
+    ports: tuple[str, ...] = ()
+
+
+class PinViolation(msgspec.Struct, frozen=True):
+    """Another MAC address has claimed the address of a pin, on this port."""
+
+    pin: str
+    port: str
+    mac: str
+
+
+class Endpoint(msgspec.Struct, frozen=True):
+    """An interface of a VM. ``addresses`` may have prefix lengths. ``node``: address of its node; empty: this one."""
+
+    mac: str
+    addresses: tuple[str, ...]
+    node: str = ""
+
+
+class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """What a network needs on a host besides its bridge. ``number`` is unique in the cluster, from 1 to 65535."""
+
+    bridge: str
+    kind: str
+    number: int
+    mtu: int = 1500
+    vlan: int = 0
+    cidrs: tuple[str, ...] = ()
+    gateways: tuple[str, ...] = ()
+    endpoints: tuple[Endpoint, ...] = ()
+
+
+class RoutingSpec(msgspec.Struct, frozen=True):
+    """All such networks. ``address`` is this node's, ``nodes`` has those of the others. An empty ``uplink`` means the
+    device of the default route. ``forwarded``: all bridges whose packets the host routes."""
+
+    networks: tuple[NetworkSpec, ...] = ()
+    uplink: str = ""
+    address: str = ""
+    nodes: tuple[str, ...] = ()
+    forwarded: tuple[str, ...] = ()
+
+
+class Announcement(msgspec.Struct, frozen=True):
+    """The addresses of an interface on this host. With ``is_routed`` the host announces them as its own."""
+
+    tap: str
+    mac: str
+    bridge: str
+    addresses: tuple[str, ...]
+    is_routed: bool = False
+
+
+class RouterAdvertisement(msgspec.Struct, frozen=True):
+    """What one guest is told about its IPv6 network."""
+
+    tap: str
+    mac: str
+    bridge: str
+    prefix: str
+    mtu: int = 1500
+    dns: tuple[str, ...] = ()

@@ -1,0 +1,36 @@
+"""The ARP guard: binds the address of a gateway to its MAC addresses on a bridge."""
+
+from typing import Any, Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.arpguard import commands, migrations, queries
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.arpguard.reconciler import ArpGuardReconciler  # only the agent needs it
+
+    return (ArpGuardReconciler(context),)
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.arpguard.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
+MANIFEST: Final = Feature(
+    name="arpguard",
+    actions=(queries.ListPins, commands.PinGateway, commands.UnpinGateway, commands.ReportViolations),
+    migrations=migrations.MIGRATIONS,
+    # A wrong pin disconnects all VMs of a bridge, and its hosts if they use the same gateway.
+    admin_permissions=("arpguard.change",),
+    node_tables=("pin_violation",),
+    handlers=_handlers,
+    reconcilers=_reconcilers,
+    starts_without_quorum=True,
+    event_messages={
+        "network.pinned": "{address} on bridge {bridge} was pinned to {mac}",
+        "network.unpinned": "the pin of {address} on bridge {bridge} was removed",
+        "network.pin-violated": "{mac} has claimed the gateway {address} on port {port} of {node}; it was blocked",
+    },
+)

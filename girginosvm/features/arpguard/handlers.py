@@ -1,0 +1,38 @@
+"""Asks a gateway for its MAC address before it is pinned."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.access import Actor
+from girginosvm.core.errors import FieldError, Invalid, SafetyCheckFailed
+from girginosvm.core.networks import parse_mac
+from girginosvm.features.arpguard.commands import PinGateway, gateway_address
+from girginosvm.features.context import NodeContext
+from girginosvm.features.network.service import get_network
+
+
+async def ask_gateway(context: NodeContext, command: PinGateway, actor: Actor) -> PinGateway:
+    """Raises SafetyCheckFailed ``gateway-differs``."""
+    network = await context.read(lambda reader: get_network(reader, command.bridge))
+    address = gateway_address(network, command.ip)
+    try:
+        macs = tuple(sorted(set(map(parse_mac, command.macs))))
+    except ValueError as error:
+        raise Invalid("address-invalid", str(error), errors=(FieldError("/macs", str(error)),)) from error
+    if not (command.force and macs):
+        answers = (await context.host.neighbours.probe(network["bridge"], (address,))).get(address, ())
+        if not (set(macs) & set(answers) if macs else len(answers) == 1):
+            found = f"answers as {' and '.join(answers)}" if answers else "does not answer"
+            raise SafetyCheckFailed(
+                "gateway-differs",
+                f"nothing was pinned: {address} {found} on bridge {network['bridge']} of node {context.node_name}",
+                hint="a wrong pin disconnects every VM on the bridge; if you are sure, use --mac with --force",
+            )
+        macs = macs or answers
+    return msgspec.structs.replace(command, ip=address, macs=macs)
+
+
+HANDLERS: Final[dict[type, object]] = {PinGateway: ask_gateway}

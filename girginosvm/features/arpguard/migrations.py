@@ -1,0 +1,27 @@
+"""Tables of pins, and of the senders that each node has blocked in the last hour."""
+
+from typing import Final
+
+from girginosvm.core.registry import Migration
+
+MIGRATIONS: Final = (
+    Migration(
+        1,
+        """
+CREATE TABLE pin (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, network TEXT NOT NULL, address TEXT NOT NULL, macs TEXT NOT NULL,
+  UNIQUE (network, address)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE pin_violation (
+  pin TEXT NOT NULL, node TEXT NOT NULL, port TEXT NOT NULL, mac TEXT NOT NULL, PRIMARY KEY (pin, node, port, mac)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER pin_network_deleted AFTER DELETE ON network BEGIN
+  DELETE FROM pin WHERE network = old.id;
+END;
+CREATE TRIGGER pin_deleted AFTER DELETE ON pin BEGIN
+  DELETE FROM pin_violation WHERE pin = old.id;
+END;
+""",
+        level=2,
+    ),
+)

@@ -1,0 +1,51 @@
+"""The filters of VMs: anti-spoofing, firewalls and security groups."""
+
+from typing import Any, Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.firewall import commands, groups, migrations, queries
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.firewall.reconciler import FirewallReconciler  # only the agent needs it
+
+    return (FirewallReconciler(context),)
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.firewall.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
+MANIFEST: Final = Feature(
+    name="firewall",
+    resolvers={"group": groups.find_id},
+    object_names={"group": "SELECT id, name FROM security_group"},
+    actions=(
+        queries.ShowFirewall,
+        queries.ShowObservedFirewall,
+        queries.CheckPacket,
+        commands.SetFirewall,
+        commands.SetPreset,
+        commands.ApplyFirewall,
+        commands.ConfirmFirewall,
+        commands.ReportFirewalls,
+        groups.ListGroups,
+        groups.ShowGroup,
+        groups.SetGroup,
+        groups.RemoveGroup,
+    ),
+    migrations=migrations.MIGRATIONS,
+    handlers=_handlers,
+    reconcilers=_reconcilers,
+    starts_without_quorum=True,
+    event_messages={
+        "vm.firewall-set": "the firewall of VM {name} was changed",
+        "vm.firewall-confirmed": "the new firewall rules of VM {name} were confirmed",
+        "vm.firewall-expired": "the new firewall rules of VM {name} were not confirmed; the earlier ones apply again",
+        "vm.firewall-failed": "the firewall of VM {name} is not in force: {why}",
+        "group.set": "the rules of security group {name} were set",
+        "group.removed": "security group {name} was deleted",
+    },
+)

@@ -1,0 +1,159 @@
+"""Security groups: rules that several VMs share."""
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Command, ListQuery, Query, action
+from girginosvm.core.errors import InUse, NotFound
+from girginosvm.core.fields import Name, NameOrId, field
+from girginosvm.core.messages import event_text
+from girginosvm.features.firewall.commands import Document, Rules
+from girginosvm.features.firewall.effective_rules import group_rules
+from girginosvm.features.firewall.rules import FirewallRule, invalid, named_groups
+from girginosvm.features.firewall.service import require_groups
+from girginosvm.state.pagination import fetch_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+GroupRef = Annotated[NameOrId, field("Security group, by name or ID.", resource="group")]
+
+
+class SecurityGroup(msgspec.Struct, frozen=True):
+    """A security group, with the names of its VMs."""
+
+    id: str
+    name: str
+    vms: list[str]
+    rules: tuple[FirewallRule, ...]
+
+
+class SecurityGroups(msgspec.Struct, frozen=True):
+    """A page of security groups."""
+
+    items: list[SecurityGroup]
+    next: str
+    applied_index: int
+
+
+def find_id(reader: Reader, text: str) -> str | None:
+    """Find a group by id or name."""
+    if reader.level < 2:
+        raise NotFound("group-missing", "there is no security group before all nodes are upgraded")
+    row = reader.one("SELECT id FROM security_group WHERE ? IN (id, name) ORDER BY id", (text,))
+    return row["id"] if row else None
+
+
+def _get_group(db: Reader | Tx, group: str) -> Row:
+    row = db.one("SELECT * FROM security_group WHERE id = ?", (group,))
+    if row is None:
+        raise NotFound("group-missing", f"there is no security group {group}")
+    return row
+
+
+def _uses(db: Reader | Tx, name: str) -> list[Row]:
+    sql = "SELECT vm.name, is_member FROM security_group_use u JOIN vm ON vm.id = u.vm WHERE u.name = ?"
+    return db.all(sql + " ORDER BY vm.name, vm.id", (name,))
+
+
+def _to_response(reader: Reader, row: Row) -> SecurityGroup:
+    members = [use["name"] for use in _uses(reader, row["name"]) if use["is_member"]]
+    return SecurityGroup(row["id"], row["name"], members, group_rules(row))
+
+
+@action(
+    "GET /v1/security-groups",
+    cli="fw group list",
+    permission="firewall.read",
+    summary="List security groups",
+    response=SecurityGroups,
+)
+class ListGroups(ListQuery, frozen=True, kw_only=True):
+    """A security group has firewall rules that several VMs share."""
+
+    def fetch(self, reader: Reader) -> SecurityGroups:
+        if reader.level < 2:
+            return SecurityGroups([], "", reader.applied_index)
+        rows, cursor = fetch_page(reader, "SELECT * FROM security_group", {"id": "id", "name": "name"}, self)
+        return SecurityGroups([_to_response(reader, row) for row in rows], cursor, reader.applied_index)
+
+
+@action(
+    "GET /v1/security-groups/{group}",
+    cli="fw group show",
+    permission="firewall.read",
+    summary="Show a security group",
+    response=SecurityGroup,
+)
+class ShowGroup(Query, frozen=True, kw_only=True):
+    """Its rules and its VMs."""
+
+    etag_rows = (("security_group", "id"),)
+    group: GroupRef
+
+    def fetch(self, reader: Reader) -> SecurityGroup:
+        return _to_response(reader, _get_group(reader, self.group))
+
+
+@action(
+    "POST /v1/security-groups",
+    cli="fw group set",
+    permission="firewall.change",
+    summary="Create a security group, or replace its rules",
+    audit="set security group {name}",
+    response=dict[str, str | int],
+    levels=(2,),
+    positionals=("name",),
+    examples=("girginosvm fw group set admins --file rules.json",),
+)
+class SetGroup(Command, frozen=True, kw_only=True):
+    """The rules apply to all its VMs at once. A VM joins with `fw set VM --group NAME`."""
+
+    name: Annotated[Name, field("Name of the group.")]
+    document: Document = ""
+    rules: Rules = None
+
+    def apply(self, tx: Tx) -> dict[str, str | int]:
+        row = tx.one("SELECT id FROM security_group WHERE name = ?", (self.name,))
+        if row is not None and self.rules is None:
+            raise invalid("/rules", f"security group {self.name} exists; give its new rules with --file or --rule")
+        group, rules = row["id"] if row else tx.new_id(), msgspec.json.encode(self.rules or ()).decode()
+        tx.execute(
+            "INSERT INTO security_group VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET rules = excluded.rules",
+            (group, tx.index, self.name, rules),
+        )
+        require_groups(tx, named_groups(self.rules or ()))
+        count = tx.execute(
+            "UPDATE firewall SET revision = revision + 1 WHERE vm IN "
+            "(SELECT vm FROM security_group_use WHERE name = ? AND is_member)",
+            (self.name,),
+        )
+        tx.event("group.set", "group", group, event_text("group.set", name=self.name), rules=rules)
+        return {"group": group, "name": self.name, "vms": count}
+
+
+@action(
+    "DELETE /v1/security-groups/{group}",
+    cli="fw group rm",
+    permission="firewall.change",
+    summary="Delete an unused security group",
+    audit="delete security group {group}",
+    response=dict[str, str],
+    levels=(2,),
+)
+class RemoveGroup(Command, frozen=True, kw_only=True):
+    """No VM may be in it, and no rule may name it."""
+
+    group: GroupRef
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        name = _get_group(tx, self.group)["name"]
+        tx.execute("DELETE FROM security_group WHERE id = ?", (self.group,))
+        others = tx.all("SELECT * FROM security_group WHERE instr(rules, ?) ORDER BY id", (name,))
+        users = [f"VM {use['name']}" for use in _uses(tx, name)]
+        users += [f"group {other['name']}" for other in others if name in named_groups(group_rules(other))]
+        if users:
+            raise InUse("group-in-use", f"cannot delete security group {name}: it is used by {', '.join(users[:5])}")
+        tx.event("group.removed", "group", self.group, event_text("group.removed", name=name))
+        return {"group": self.group}

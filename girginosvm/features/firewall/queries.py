@@ -1,0 +1,134 @@
+"""Requests for the desired and the observed firewall of a VM."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from girginosvm.core.action import AgentRequest, Query, action
+from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.network_types import Direction, PacketRule
+from girginosvm.core.networks import parse_address
+from girginosvm.features.firewall import service
+from girginosvm.features.firewall.effective_rules import EffectiveRules
+from girginosvm.features.firewall.rules import PORT_PROTOCOLS, FirewallPolicy, matches
+from girginosvm.features.network import service as networks
+from girginosvm.state.reader import Reader
+
+
+class EffectiveRule(msgspec.Struct, frozen=True, kw_only=True):
+    """A rule that applies to a VM. ``origin``: `vm`, `group:NAME` or `default`. ``remote``: its source or destination.
+    ``packets`` that it has decided since it was written: one for each accepted connection. Null: it is not in force."""
+
+    number: int
+    direction: str
+    action: str
+    protocol: str
+    ports: str
+    remote: str
+    origin: str
+    packets: int | None = None
+    bytes: int | None = None
+    comment: str = ""
+
+
+class Firewall(msgspec.Struct, frozen=True, kw_only=True):
+    """The firewall of a VM. ``state`` is `unknown` while its node does not answer. ``policy`` is what `fw set` takes.
+    ``observed_rules``: those on the node, if they are others than ``rules``."""
+
+    vm: str
+    node: str
+    state: Literal["active", "pending", "failed", "unknown"]
+    preset: str
+    revision: int
+    confirm_by: str
+    problem: str
+    policy: FirewallPolicy
+    rules: list[EffectiveRule]
+    observed_rules: list[EffectiveRule]
+
+
+class ObservedFirewall(msgspec.Struct, frozen=True):
+    """The rules in the kernel, with packets and bytes by their position. ``revision`` is null without a filter."""
+
+    revision: int | None
+    rules: tuple[PacketRule, ...] = ()
+    counters: dict[int, tuple[int, int]] = {}
+
+
+class PacketVerdict(msgspec.Struct, frozen=True):
+    """Whether a packet passes, and number and origin of the rule that decides; 0: the anti-spoofing filter."""
+
+    passes: bool
+    rule: int
+    origin: str
+
+
+@action(
+    "GET /v1/vms/{vm}/firewall",
+    cli="fw show",
+    permission="firewall.read",
+    summary="Show the firewall of a VM",
+    response=Firewall,
+)
+class ShowFirewall(AgentRequest, frozen=True, kw_only=True):
+    """All rules in the order in which they apply, whether they are in force on the VM's node, and their counters."""
+
+    vm: VmRef
+
+
+@action(
+    "GET /v1/vms/{vm}/firewall/observed",
+    permission="firewall.read",
+    summary="Show the firewall rules of a VM in the kernel of the connected node",
+    response=ObservedFirewall,
+)
+class ShowObservedFirewall(AgentRequest, frozen=True, kw_only=True):
+    """Nodes ask each other for it."""
+
+    vm: VmRef
+
+
+@action(
+    "GET /v1/vms/{vm}/firewall/test",
+    cli="fw test",
+    permission="firewall.read",
+    summary="Check whether the firewall of a VM would let a connection pass",
+    response=PacketVerdict,
+    examples=("girginosvm fw test web01 --remote 203.0.113.9 --port 443",),
+)
+class CheckPacket(Query, frozen=True, kw_only=True):
+    """Names the rule that decides. No packet is sent."""
+
+    vm: VmRef
+    remote: Annotated[str, field("IP address of the other side.", max_length=45)]
+    port: Annotated[int, field("Destination port.", ge=0, le=65535)] = 0
+    protocol: Annotated[Literal["tcp", "udp", "icmp", "sctp", "gre", "esp", "ah"], field("Protocol.")] = "tcp"
+    direction: Annotated[Direction, field("`in`: the other side opens the connection; `out`: the VM.")] = "in"
+    interface: Annotated[int, field("Number of the VM's interface.", ge=0, le=63)] = 0
+
+    def fetch(self, reader: Reader) -> PacketVerdict:
+        try:
+            remote = str(parse_address(self.remote))
+        except ValueError as error:
+            raise _invalid("/remote", f"{self.remote!r} is not an IP address") from error
+        if self.protocol in PORT_PROTOCOLS and not self.port:
+            raise _invalid("/port", f"the protocol {self.protocol} needs a port")
+        policy = service.policy_at(service.get_firewall(reader, self.vm), reader.log_time_ms)
+        nic = next(
+            (nic for nic in networks.interfaces(reader, "vm.id = ?", self.vm) if nic["n"] == self.interface), None
+        )
+        if nic is None:
+            raise _invalid("/interface", f"the VM has no interface {self.interface}")
+        if nic["assigned"] and not nic["address6" if ":" in remote else "address"]:
+            return PacketVerdict(False, 0, "anti-spoofing")
+        effective = EffectiveRules(reader)
+        return next(
+            PacketVerdict(rule.action == "accept", index + 1, effective.with_origins(policy)[index][0])
+            for index, rule in enumerate(effective.for_host(policy, nic["network"]))
+            if matches(rule, self.direction, self.protocol, self.port, remote)
+        )
+
+
+def _invalid(pointer: str, detail: str) -> Invalid:
+    return Invalid("query-invalid", detail, errors=(FieldError(pointer, detail),))

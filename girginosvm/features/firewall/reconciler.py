@@ -1,0 +1,124 @@
+"""Keeps the anti-spoofing filters and the firewalls of this node in force. A VM waits for them before it starts."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import InterfaceFilter
+from girginosvm.core.network_types import FirewallSpec
+from girginosvm.features.context import NodeContext
+from girginosvm.features.firewall import service
+from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls
+from girginosvm.features.firewall.effective_rules import EffectiveRules
+from girginosvm.features.firewall.rules import OPEN
+from girginosvm.features.network.load_desired import expected_interfaces
+from girginosvm.features.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+
+# After a migration, how long the other side can continue a TCP connection that this host has not seen yet.
+ADOPTION_MS: Final = 300_000
+_FIREWALLS: Final = """
+SELECT f.*, vm.node, ifnull(r.revision, 0) AS reported, ifnull(r.problem, '') AS problem
+FROM firewall f JOIN vm ON vm.id = f.vm LEFT JOIN firewall_found r ON r.vm = f.vm AND r.node = vm.node
+WHERE f.vm IN (SELECT value FROM json_each(?) UNION SELECT id FROM vm WHERE node = ?) ORDER BY f.vm"""
+
+
+class _Desired(msgspec.Struct, frozen=True):
+    """The filters with the id of their VM, and the rows of the firewalls."""
+
+    filters: dict[InterfaceFilter, str]
+    firewalls: dict[str, Row]
+    now_ms: int
+
+
+class FirewallReconciler:
+    """All changes of a round are one transaction in the kernel."""
+
+    name = "firewall"
+    watched_tables = ("firewall", "security_group", "network", "vm", "vm_nic", "vm_migration", "replica")
+    resync_s = 15.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._adopts_until_ms: dict[str, int] = {}
+        self._is_written = False
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round. Returns the seconds until the next rules expire."""
+        queue.keep_running("events", self._follow_events)
+        is_reporting = "report" in queue.active()
+        desired: _Desired = await self._context.read(self._load)
+        problems = await self._apply(desired)
+        reports = [
+            FirewallReport(vm, row["revision"], problems.get(vm, ""))
+            for vm, row in desired.firewalls.items()
+            if row["node"] == self._context.node
+            and (
+                (row["reported"], row["problem"]) != (row["revision"], problems.get(vm, ""))
+                or service.has_expired(row, desired.now_ms)
+            )
+        ]
+        if reports and not is_reporting:
+            queue.submit("report", partial(self._report, tuple(reports[:MAX_REPORTED])))
+        left_ms = [row["expires_at_ms"] - desired.now_ms for row in desired.firewalls.values()]
+        return min((ms / 1000 for ms in left_ms if ms > 0), default=None)
+
+    async def _apply(self, desired: _Desired) -> dict[str, str]:
+        """If the host refuses the firewalls, their VMs keep the rules they had, or get no frames through. Returns the
+        problem of each such VM."""
+        driver, problems = self._context.host.filter, {}
+        active = await driver.observe()
+        if active == tuple(desired.filters) and self._is_written:
+            return {}
+        try:
+            await driver.apply(tuple(desired.filters))
+        except HostError as error:
+            before = {spec.tap: spec for spec in active}
+            refused = {spec for spec in desired.filters if spec.firewall is not None and before.get(spec.tap) != spec}
+            if not refused:
+                raise
+            problems = {desired.filters[spec]: error.detail[:500] for spec in refused}
+            await driver.apply(
+                tuple(filter(None, (before.get(spec.tap) if spec in refused else spec for spec in desired.filters)))
+            )
+        self._is_written = True
+        self._context.log.info("firewall.applied", interfaces=len(desired.filters), refused=len(problems))
+        self._context.trigger("vm")
+        return problems
+
+    async def _report(self, reports: tuple[FirewallReport, ...]) -> None:
+        await self._context.propose(ReportFirewalls(node=self._context.node, firewalls=reports))
+
+    async def _follow_events(self) -> None:
+        """A reload of nftables deletes the tables of the other reconcilers too."""
+        async for _ in self._context.host.filter.events():
+            self._is_written = False
+            for feature in ("firewall", "network", "arpguard"):
+                self._context.trigger(feature)
+
+    def _load(self, reader: Reader) -> _Desired:
+        node, now_ms = self._context.node, self._context.log_clock.now_ms(reader.log_time_ms)
+        nics, effective, firewalls = expected_interfaces(reader, node), EffectiveRules(reader), {}
+        if reader.level > 1:
+            vms = msgspec.json.encode([nic["vm"] for nic in nics]).decode()
+            firewalls = {row["vm"]: row for row in reader.all(_FIREWALLS, (vms, node))}
+            arriving = reader.all(
+                "SELECT vm FROM vm_migration WHERE target = ? AND source <> target ORDER BY vm", (node,)
+            )
+            self._adopts_until_ms = {
+                vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms
+            }
+            self._adopts_until_ms |= {row["vm"]: now_ms + ADOPTION_MS for row in arriving}
+        filters = {}
+        for nic in nics:
+            row, firewall = firewalls.get(nic["vm"], service.NO_FIREWALL), None
+            if (policy := service.policy_at(row, now_ms)) != OPEN:
+                rules, adopts = effective.for_host(policy, nic["network"]), nic["vm"] in self._adopts_until_ms
+                firewall = FirewallSpec(rules, nic["bridge"], nic["number"], nic["kind"] == "vpc", adopts)
+            filters[InterfaceFilter(nic["tap"], nic["mac"], nic["assigned"], firewall, row["revision"])] = nic["vm"]
+        return _Desired(filters, firewalls, now_ms)

@@ -1,0 +1,146 @@
+"""The rules of a firewall as users write them, their meaning, and the presets. Pure."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.fields import NAME_PATTERN
+from girginosvm.core.network_types import Direction, IpProtocol, PacketRule, Verdict
+from girginosvm.core.networks import parse_prefix
+
+MAX_RULES: Final = 500
+MAX_GROUPS: Final = 16
+OWN_NETWORK: Final = "network"
+GROUP_PREFIX: Final = "group:"
+PORT_PROTOCOLS: Final = ("tcp", "udp", "sctp")
+Preset = Literal["open", "web", "db", "ssh-only", "locked"]
+_Addresses = Annotated[str, msgspec.Meta(max_length=65536)]
+
+
+class FirewallRule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A rule. ``ports``: destination ports such as `80,443,8000-8100`. ``source`` (for `in`) or ``destination`` (for
+    `out`): addresses and networks separated by commas, `network` for the VM's own one, or `group:NAME` for the VMs of a
+    security group. Empty fields match everything."""
+
+    direction: Direction = "in"
+    action: Verdict = "accept"
+    protocol: IpProtocol = "any"
+    ports: Annotated[str, msgspec.Meta(max_length=1000)] = ""
+    source: _Addresses = ""
+    destination: _Addresses = ""
+    comment: Annotated[str, msgspec.Meta(max_length=200)] = ""
+
+    @property
+    def remote(self) -> list[str]:
+        """The other side of the connection."""
+        return (self.source or self.destination).replace(",", " ").split()
+
+    def with_remote(self, texts: Iterable[str]) -> FirewallRule:
+        """The same rule for another side."""
+        return msgspec.structs.replace(self, **{"source" if self.direction == "in" else "destination": ",".join(texts)})
+
+
+class FirewallPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The firewall of a VM. A new connection is decided by the first matching rule: of its own, then of its security
+    groups, then by the default of its direction."""
+
+    rules: tuple[FirewallRule, ...] = ()
+    groups: tuple[str, ...] = ()
+    default_in: Verdict = "drop"
+    default_out: Verdict = "accept"
+
+
+OPEN: Final = FirewallPolicy(default_in="accept")
+PRESETS: Final[dict[str, FirewallPolicy]] = {
+    "open": OPEN,
+    "web": FirewallPolicy(rules=(FirewallRule(protocol="tcp", ports="80,443"),)),
+    "db": FirewallPolicy(rules=(FirewallRule(protocol="tcp", ports="3306,5432", source=OWN_NETWORK),)),
+    "ssh-only": FirewallPolicy(rules=(FirewallRule(protocol="tcp", ports="22"),)),
+    "locked": FirewallPolicy(),
+}
+
+
+def invalid(pointer: str, reason: str) -> Invalid:
+    """The error for rules that cannot be used."""
+    return Invalid("rules-invalid", f"no rule was changed: {reason}", errors=(FieldError(pointer, reason),))
+
+
+def normalize(rules: Iterable[FirewallRule]) -> tuple[FirewallRule, ...]:
+    """The rules as they are stored. Raises Invalid for the first wrong one."""
+    result = []
+    for index, rule in enumerate(rules):
+        try:
+            result.append(_normalize(rule))
+        except ValueError as error:
+            raise invalid(f"/rules/{index}", f"rule {index + 1}: {error}") from error
+    return tuple(result)
+
+
+def _normalize(rule: FirewallRule) -> FirewallRule:
+    if rule.destination if rule.direction == "in" else rule.source:
+        raise ValueError("one side is the VM itself: use source with the direction in, and destination with out")
+    if rule.ports and rule.protocol not in PORT_PROTOCOLS:
+        raise ValueError("ports need the protocol tcp, udp or sctp")
+    if (rule.source or rule.destination) and not rule.remote:
+        raise ValueError("the list of addresses is empty; to match all, leave it out")
+    ports = ",".join(str(first) if first == last else f"{first}-{last}" for first, last in parse_ports(rule.ports))
+    remote = [_normalize_remote(text.lower()) for text in rule.remote]
+    return msgspec.structs.replace(rule, ports=ports).with_remote(() if "any" in remote else remote)
+
+
+def _normalize_remote(text: str) -> str:
+    is_group = text.startswith(GROUP_PREFIX) and re.fullmatch(NAME_PATTERN, text.removeprefix(GROUP_PREFIX))
+    if is_group or text in (OWN_NETWORK, "any"):
+        return text
+    prefix = parse_prefix(text)
+    return str(prefix[0] if prefix.num_addresses == 1 else prefix)
+
+
+def parse_ports(text: str) -> tuple[tuple[int, int], ...]:
+    """Ranges in order, which do not overlap. Raises ValueError."""
+    ranges = []
+    for part in re.split(r"[\s,]+", re.sub(r"\s*[-:\u2013]\s*", "-", text.strip(" ,"))) if text else ():
+        match = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", part)
+        if match is None or not 1 <= int(match[1]) <= int(match[2] or match[1]) <= 65535:
+            raise ValueError(f"{part[:40]!r} is not a port from 1 to 65535, or a range such as 8000-8100")
+        ranges.append((int(match[1]), int(match[2] or match[1])))
+    merged: list[tuple[int, int]] = []
+    for first, last in sorted(ranges):
+        if merged and first <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(merged[-1][1], last)
+        else:
+            merged.append((first, last))
+    return tuple(merged)
+
+
+def named_groups(rules: Iterable[FirewallRule]) -> list[str]:
+    """The security groups whose VMs these rules match."""
+    return [text.removeprefix(GROUP_PREFIX) for rule in rules for text in rule.remote if text.startswith(GROUP_PREFIX)]
+
+
+@lru_cache(maxsize=16384)
+def to_packet_rule(rule: FirewallRule, remote: tuple[str, ...]) -> PacketRule:
+    """The rule for the host. ``remote`` has addresses in place of names."""
+    ipv4 = ipaddress.collapse_addresses(ipaddress.IPv4Network(text) for text in remote if ":" not in text)
+    ipv6 = ipaddress.collapse_addresses(ipaddress.IPv6Network(text) for text in remote if ":" in text)
+    networks = tuple(map(str, (*ipv4, *ipv6))) if rule.remote else None
+    return PacketRule(rule.direction, rule.action, rule.protocol, parse_ports(rule.ports), networks)
+
+
+def matches(rule: PacketRule, direction: str, protocol: str, port: int, remote: str) -> bool:
+    """Whether a rule decides about the first packet of this connection."""
+    return (
+        rule.direction == direction
+        and rule.protocol in ("any", protocol)
+        and (not rule.ports or any(first <= port <= last for first, last in rule.ports))
+        and (
+            rule.remote is None or any(ipaddress.ip_address(remote) in ipaddress.ip_network(net) for net in rule.remote)
+        )
+    )

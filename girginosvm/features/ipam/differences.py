@@ -1,0 +1,91 @@
+"""Compares the addresses of a network in the database with those that hosts have seen."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Literal
+
+import msgspec
+
+from girginosvm.features.ipam.reservations import find_text
+from girginosvm.features.network import service as networks
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+class SeenAddress(msgspec.Struct, frozen=True, order=True):
+    """A device has answered for an address, or a guest agent has reported it. ``vm``: its libvirt domain."""
+
+    network: str
+    address: str
+    mac: str
+    vm: str = ""
+
+
+class Difference(msgspec.Struct, frozen=True):
+    """``kind`` is one of:
+
+    * `unassigned`: something else than a VM of the cluster uses a free address;
+    * `conflict`: it uses the address of ``vm``;
+    * `guest-differs`: the guest has an address that is not assigned to it, and that its filter blocks;
+    * `unused-reservation`, `unused-lease`: nothing has the address any more;
+    * `missing-lease`: an interface has an address that counts as free.
+
+    ``result`` is what was done: `reserved`, `released`, `restored`, or `none`."""
+
+    kind: Literal["unassigned", "conflict", "guest-differs", "unused-reservation", "unused-lease", "missing-lease"]
+    network: str
+    address: str
+    mac: str
+    vm: str = ""
+    result: str = "none"
+
+
+def find_differences(
+    db: Reader | Tx, network: Row, seen: Iterable[SeenAddress], *, is_complete: bool
+) -> Iterator[Difference]:
+    """``is_complete``: all nodes have answered, so what was not seen is not there."""
+    name, nics = network["name"], networks.interfaces(db, "network.id = ?", network["id"])
+    by_mac, holders = {nic["mac"]: nic for nic in nics}, {text: nic for nic in nics for text in nic["assigned"]}
+    reserved = {
+        row["text"]: row
+        for row in db.all("SELECT * FROM reservation WHERE network = ? ORDER BY text", (network["id"],))
+    }
+    in_use = {network["gateway"], network["gateway6"]}
+    for item in seen:
+        text = find_text(network, item.address) if item.network == network["id"] else ""
+        if not text or (item.mac in by_mac and text in by_mac[item.mac]["assigned"]):
+            continue
+        if item.mac in by_mac:  # never reserved: a customer could report all addresses
+            yield Difference("guest-differs", name, text, item.mac, _vm_name(db, by_mac[item.mac]))
+            continue
+        if text in holders:
+            yield Difference("conflict", name, text, item.mac, _vm_name(db, holders[text]))
+        elif text not in reserved and text not in in_use:
+            yield Difference("unassigned", name, text, item.mac, item.vm)
+        in_use.add(text)
+    for text, row in reserved.items():
+        if is_complete and row["mac"] and text not in in_use and not _belongs_to_vm(db, row["mac"]):
+            yield Difference("unused-reservation", name, text, row["mac"], row["note"])
+    leases = {
+        row["mac"]: row["text"]
+        for row in db.all("SELECT * FROM lease WHERE network = ? ORDER BY mac", (network["id"],))
+    }
+    for mac, text in leases.items():
+        if mac not in by_mac or by_mac[mac]["address"] != text:
+            yield Difference("unused-lease", name, text, mac)
+    for mac, nic in by_mac.items():
+        if nic["address"] and leases.get(mac) != nic["address"]:
+            yield Difference("missing-lease", name, nic["address"], mac, _vm_name(db, nic))
+
+
+def _vm_name(db: Reader | Tx, nic: Row) -> str:
+    return str(db.all("SELECT name FROM vm WHERE id = ?", (nic["vm"],))[0]["name"])
+
+
+def _belongs_to_vm(db: Reader | Tx, mac: str) -> bool:
+    """An adopted or unmanaged VM keeps its address also while it is off."""
+    return bool(
+        db.one("SELECT 1 FROM vm_nic WHERE mac = ?1 UNION SELECT 1 FROM vm_foreign WHERE instr(nics, ?1)", (mac,))
+    )

@@ -1,0 +1,142 @@
+"""Addresses that something else than a VM of the cluster uses, and that are therefore not assigned."""
+
+import ipaddress
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import Command, ListQuery, action
+from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.messages import event_text
+from girginosvm.core.networks import parse_address
+from girginosvm.features.network import service as networks
+from girginosvm.features.network.definition import prefixes
+from girginosvm.features.network.ipv6 import lease_text
+from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.vm.service import get_vm
+from girginosvm.state.pagination import fetch_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+NetworkRef = Annotated[NameOrId, field("Network, by name, bridge or ID.", resource="network")]
+Address = Annotated[str, field("IP address in the network.", max_length=49)]
+_SQL: Final = "SELECT r.*, text || ' ' || name AS id, name FROM reservation r JOIN network ON network.id = r.network"
+_COLUMNS: Final = {"id": "id", "address": "text", "network": "name", "mac": "mac", "note": "note"}
+
+
+class Reservation(msgspec.Struct, frozen=True):
+    """A reserved address. ``mac``: the device on which `ipam sync` has seen it; empty if a user has reserved it."""
+
+    id: str
+    address: str
+    network: str
+    mac: str
+    note: str
+    since: str
+
+
+class Reservations(msgspec.Struct, frozen=True):
+    """A page of reservations."""
+
+    items: list[Reservation]
+    next: str
+    applied_index: int
+
+
+def find_text(network: Row, text: str) -> str:
+    """The address as leases of this network spell it; empty if it is none of the network."""
+    try:
+        address = parse_address(text.removesuffix("/64"))
+    except ValueError:
+        return ""
+    return (
+        lease_text(network, address) if any(address in ipaddress.ip_network(net) for net in prefixes(network)) else ""
+    )
+
+
+def reserve(tx: Tx, network: Row, text: str, *, mac: str = "", note: str = "") -> None:
+    """Reserve a free address."""
+    values = (network["id"], text, tx.index, mac, note, tx.log_time_ms)
+    tx.execute("INSERT OR REPLACE INTO reservation VALUES (?, ?, ?, ?, ?, ?)", values)
+    record_event(tx, "network.reserved", network, text)
+
+
+def record_event(tx: Tx, kind: str, network: Row, text: str) -> None:
+    """Log what has happened to an address."""
+    tx.event(kind, "network", network["id"], event_text(kind, address=text, name=network["name"]))
+
+
+@action(
+    "GET /v1/reservations",
+    cli="ipam reservations",
+    permission="network.read",
+    summary="List reserved addresses",
+    response=Reservations,
+)
+class ListReservations(ListQuery, frozen=True, kw_only=True):
+    """No new VM gets them. `ipam reserve` and `ipam sync` add them."""
+
+    def fetch(self, reader: Reader) -> Reservations:
+        rows, cursor = fetch_page(reader, _SQL, _COLUMNS, self) if reader.level > 1 else ([], "")
+        items = [
+            Reservation(row["id"], row["text"], row["name"], row["mac"], row["note"], rfc3339(row["at_ms"]))
+            for row in rows
+        ]
+        return Reservations(items, cursor, reader.applied_index)
+
+
+@action(
+    "POST /v1/networks/{network}/reserve",
+    cli="ipam reserve",
+    permission="network.change",
+    summary="Keep an address from being assigned",
+    audit="reserve {address} in network {network}",
+    response=dict[str, str],
+    levels=(2,),
+    positionals=("address",),
+    examples=("girginosvm ipam reserve servers 192.0.2.150 --note printer",),
+)
+class ReserveAddress(Command, frozen=True, kw_only=True):
+    """It stays reserved until `ipam release`."""
+
+    network: NetworkRef
+    address: Address
+    note: Annotated[str, field("What uses it.", max_length=200)] = ""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        network = networks.get_network(tx, self.network)
+        text = find_text(network, self.address)
+        if not text:
+            detail = f"{self.address!r} is not an address of network {network['name']}"
+            raise Invalid("address-outside", detail, errors=(FieldError("/address", detail),))
+        for nic in networks.interfaces(tx, "network.id = ? AND ? IN (address, address6)", self.network, text):
+            raise Conflict("address-taken", f"{text} is already assigned to VM {get_vm(tx, nic['vm'])['name']}")
+        reserve(tx, network, text, note=self.note)
+        return {"address": text, "state": "reserved"}
+
+
+@action(
+    "POST /v1/networks/{network}/release",
+    cli="ipam release",
+    permission="network.change",
+    summary="End the reservation of an address",
+    audit="release {address} in network {network}",
+    response=dict[str, str],
+    levels=(2,),
+    positionals=("address",),
+)
+class ReleaseAddress(Command, frozen=True, kw_only=True):
+    """The next VM may get it."""
+
+    network: NetworkRef
+    address: Address
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        network = networks.get_network(tx, self.network)
+        text = find_text(network, self.address)
+        if not tx.execute("DELETE FROM reservation WHERE network = ? AND text = ?", (self.network, text)):
+            raise NotFound("reservation-missing", f"{self.address} is not reserved in network {network['name']}")
+        record_event(tx, "network.released", network, text)
+        return {"address": text, "state": "free"}

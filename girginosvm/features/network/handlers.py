@@ -1,0 +1,98 @@
+"""Checks new networks against the host that has received the request. The other nodes check their own hosts later."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+import msgspec
+
+from girginosvm.core.access import Actor
+from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.features.context import NodeContext
+from girginosvm.features.network.commands import AddNetwork, ImportNetworks
+from girginosvm.features.network.definition import bridge_spec, define_network, invalid, network_spec
+from girginosvm.features.network.load_desired import empty_routing
+from girginosvm.features.network.overlaps import find_overlap
+from girginosvm.features.network.plan import find_conflicts
+from girginosvm.features.network.service import all_networks
+from girginosvm.features.network.vpc import CreateVpc
+
+_MAX_IMPORTED: Final = 200
+
+
+async def check_network(context: NodeContext, command: AddNetwork, actor: Actor) -> AddNetwork:
+    """Raise Conflict ``network-taken`` if this host cannot have the network. A joining node has it already."""
+    row = define_network(command, version=2)
+    # An overlap with another network is left to the state machine, whose error names that network.
+    is_here = actor.kind != "node" and not context.settings.witness and command.node in ("", context.node)
+    if is_here and not await context.read(lambda reader: find_overlap(reader, row)):
+        bridges, specs = context.host.bridges, tuple(map(bridge_spec, (*await context.read(all_networks), row)))
+        reason = find_conflicts(specs, await bridges.observe(), await bridges.uses()).get(command.bridge)
+        if not reason and (network := network_spec(row)):
+            routing = await context.read(lambda reader: empty_routing(reader, context))
+            reason = await context.host.routing.problem(msgspec.structs.replace(routing, networks=(network,)))
+        if reason:
+            raise Conflict("network-taken", f"{reason} (on node {context.node_name})")
+    return command if row["addresses"] else msgspec.structs.replace(command, cidr=row["cidr"])
+
+
+async def check_vpc(context: NodeContext, command: CreateVpc, actor: Actor) -> CreateVpc:
+    """The same for a VPC."""
+    await check_network(context, command.as_network(), actor)
+    return command
+
+
+async def read_networks(context: NodeContext, command: ImportNetworks, actor: Actor) -> ImportNetworks:
+    """Replace the user's file by checked commands, in JSON."""
+    bridges = () if context.settings.witness else await context.host.bridges.observe()
+    nodes = await context.read(lambda reader: reader.all("SELECT id, name FROM node ORDER BY id"))
+    host_bridges, node_ids = (
+        {bridge.name for bridge in bridges if not bridge.managed},
+        {row["name"]: row["id"] for row in nodes},
+    )
+    commands = await asyncio.to_thread(parse_networks, command.document, host_bridges, node_ids)
+    checked = [await check_network(context, network, actor) for network in commands]
+    return ImportNetworks(document=msgspec.json.encode(checked).decode())
+
+
+def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) -> list[AddNetwork]:
+    """The networks of a file. Raises Invalid with the number of the entry."""
+    from girginosvm.core.documents import describe_error, parse_document  # YAML is slow to import
+
+    commands, place = [], "the file"
+    try:
+        document = parse_document(text)
+        entries = document if isinstance(document, list) else [document]
+        if not 0 < len(entries) <= _MAX_IMPORTED:
+            raise ValueError(f"it must list 1 to {_MAX_IMPORTED} networks")
+        for number, entry in enumerate(entries, 1):
+            place = f"entry {number}"
+            commands.append(_network(msgspec.convert(entry, dict[str, Any]), host_bridges, node_ids))
+    except (ValueError, Invalid, msgspec.ValidationError) as error:
+        reason = (
+            describe_error(error) if isinstance(error, msgspec.ValidationError) else getattr(error, "detail", error)
+        )
+        raise invalid("/document", f"no network was created: {place}: {reason}") from error
+    return commands
+
+
+def _network(entry: dict[str, Any], host_bridges: set[str], node_ids: dict[str, str]) -> AddNetwork:
+    limits = msgspec.convert(entry.pop("range", "") or {}, dict[str, str])
+    fields = {name: value for name, value in entry.items() if value} | {f"range_{end}": limits[end] for end in limits}
+    for name, value in fields.items():
+        if name in ("dns", "addresses") and isinstance(value, str):
+            fields[name] = value.replace(",", " ").split()
+        elif name in ("kind", "firewall", "slaac"):
+            fields[name] = {"yes": "true", "no": "false"}.get(str(value).lower(), str(value).lower())
+    command = msgspec.convert(fields, AddNetwork, strict=False)
+    if command.node and command.node not in node_ids:
+        raise ValueError(f"there is no node {command.node}")
+    is_routed = "kind" not in fields and (command.cidr or command.cidr6) and not command.vlan
+    kind = "routed" if is_routed and command.bridge not in host_bridges else command.kind
+    command = msgspec.structs.replace(command, kind=kind, node=node_ids.get(command.node, ""))
+    command.validate()
+    return command
+
+
+HANDLERS: Final[dict[type, object]] = {AddNetwork: check_network, CreateVpc: check_vpc, ImportNetworks: read_networks}

@@ -1,0 +1,33 @@
+"""Asks another node for what only its host knows, in the name of a user."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from girginosvm.core.access import Actor
+from girginosvm.core.action import AgentRequest
+from girginosvm.core.errors import Unavailable
+from girginosvm.core.peers import ForwardedRequest
+from girginosvm.features.context import NodeContext
+from girginosvm.features.node.service import node_name
+
+AnswerT = TypeVar("AnswerT")
+
+
+async def ask_node(
+    context: NodeContext, node: str, request: AgentRequest, actor: Actor, kind: type[AnswerT], *, timeout_s: float = 5
+) -> AnswerT:
+    """Send a GET request. Raises the problem that the node returns, or Unavailable ``node-unreachable``."""
+    values = msgspec.structs.asdict(request)
+    query = urlencode({name: value for name, value in values.items() if name not in request.action.path_fields})
+    forwarded = ForwardedRequest(actor=actor, path=f"{request.action.path.format(**values)}?{query}")
+    try:
+        async with asyncio.timeout(timeout_s), context.peers.forward(node, forwarded) as chunks:
+            return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=kind)
+    except TimeoutError as error:
+        name = await context.read(lambda reader: node_name(reader, node))
+        raise Unavailable("node-unreachable", f"node {name} did not answer within {timeout_s:g} s") from error

@@ -1,0 +1,102 @@
+"""Packet filter, routing and neighbours of the fake host."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import msgspec
+
+from girginosvm.core.host_types import InterfaceFilter, ManagementEndpoints
+from girginosvm.core.network_types import Announcement, GatewayPin, PinViolation, RouterAdvertisement, RoutingSpec
+from girginosvm.hypervisor.fake.state import FakeHostState
+
+
+class FakeFilter:
+    """Rules are in the section ``guards``."""
+
+    def __init__(self, state: FakeHostState) -> None:
+        self._state = state
+
+    async def observe(self) -> tuple[InterfaceFilter, ...]:
+        await self._state.apply_faults("filter.observe")
+        records = self._state.section("guards").get("in_force", [])
+        rules = (msgspec.convert(record, InterfaceFilter) for record in records)
+        return tuple(sorted(rules, key=lambda rule: rule.tap))
+
+    async def apply(self, rules: tuple[InterfaceFilter, ...]) -> None:
+        await self._state.apply_faults("filter.apply")
+        with self._state.edit("guards") as section:
+            section["in_force"] = msgspec.to_builtins(rules)
+
+    async def block_management_ports(self, management: ManagementEndpoints) -> bool:
+        await self._state.apply_faults("filter.block_management_ports")
+        desired = msgspec.to_builtins(management)
+        if self._state.section("guards").get("closed") == desired:
+            return False
+        with self._state.edit("guards") as section:
+            section["closed"] = desired
+        return True
+
+    async def counters(self, tap: str) -> dict[int, tuple[int, int]]:
+        return {}
+
+    async def pin_gateways(self, pins: tuple[GatewayPin, ...]) -> tuple[PinViolation, ...]:
+        await self._state.apply_faults("filter.pin_gateways")
+        if msgspec.convert(self._state.section("guards").get("pins", ()), tuple[GatewayPin, ...]) != pins:
+            with self._state.edit("guards") as section:
+                section["pins"] = msgspec.to_builtins(pins)
+        return msgspec.convert(self._state.section("guards").get("violations", ()), tuple[PinViolation, ...])
+
+    async def events(self) -> AsyncIterator[None]:
+        await asyncio.Event().wait()
+        yield
+
+
+class FakeRouting:
+    """The section ``routing`` has the networks. The only uplink is eth0."""
+
+    def __init__(self, state: FakeHostState) -> None:
+        self._state = state
+
+    async def problem(self, spec: RoutingSpec) -> str:
+        return next(iter(self._problems(spec).values()), "")
+
+    async def apply(self, spec: RoutingSpec) -> dict[str, str]:
+        await self._state.apply_faults("routing.apply")
+        if msgspec.convert(self._state.section("routing"), RoutingSpec).networks != spec.networks:
+            with self._state.edit("routing") as section:
+                section.update(msgspec.to_builtins(spec))
+        return self._problems(spec)
+
+    def _problems(self, spec: RoutingSpec) -> dict[str, str]:
+        bridges = [network.bridge for network in spec.networks if network.vlan or network.kind == "routed"]
+        return {} if spec.uplink in ("", "eth0") else dict.fromkeys(bridges, f"its uplink {spec.uplink} does not exist")
+
+
+class FakeNeighbours:
+    """Tests can write the section ``neighbours``: MAC addresses by IP address. ``sent`` has the last frames."""
+
+    def __init__(self, state: FakeHostState) -> None:
+        self._state = state
+
+    async def announce(self, specs: tuple[Announcement, ...], uplink: str) -> None:
+        await self._record("announce", specs)
+
+    async def forget(self, addresses: tuple[str, ...]) -> None:
+        await self._record("forget", addresses)
+
+    async def advertise(self, specs: tuple[RouterAdvertisement, ...]) -> None:
+        await self._record("advertise", specs)
+
+    async def probe(self, bridge: str, addresses: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
+        await self._state.apply_faults("neighbours.probe")
+        return {ip: tuple(macs) for ip, macs in self._state.section("neighbours").items() if ip in addresses}
+
+    async def solicitations(self) -> AsyncIterator[str]:
+        yield await asyncio.Future[str]()
+
+    async def _record(self, method: str, value: object) -> None:
+        await self._state.apply_faults(f"neighbours.{method}")
+        with self._state.edit("sent") as section:
+            section[method] = msgspec.to_builtins(value)

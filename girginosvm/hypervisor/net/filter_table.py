@@ -1,0 +1,101 @@
+"""The table with the filters of all taps, and the nft commands that change it. Pure.
+
+Verdict maps find the chains of a tap by its name, so the cost of a frame does not grow with the number of VMs. All
+frames of a tap ``gvm*`` without a chain are dropped. Chains and entries of maps that stay are never deleted and added
+again: a lookup in progress could find neither, and a frame would be lost or pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import msgspec
+
+from girginosvm.core.host_types import InterfaceFilter
+from girginosvm.core.network_types import FirewallSpec
+from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks
+from girginosvm.hypervisor.net.firewall_rules import Tracking
+from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS
+from girginosvm.hypervisor.net.nftables import chain, hook, replace_rules
+
+NAME: Final = "girginosvm"
+_TABLE: Final = f"bridge {NAME}"
+_MAPS: Final = ("taps", "firewalls_in", "firewalls_out")
+_FROM_GUEST: Final = f"meta mark & {marks.GUEST:#x} != 0"
+_CHAINS: Final = anti_spoofing.SHARED_CHAINS | {
+    "guests": [anti_spoofing.SHARED_RULE, "iifname vmap @taps", "drop"],
+    "prerouting": [hook("prerouting", -300), f'iifname "gvm*" meta mark set meta mark | {marks.GUEST:#x} jump guests'],
+    "input": [
+        hook("input", -300),
+        # Frames to the bridge itself (IEEE 802.1Q, 8.6.3) skip prerouting. Guests take no part in spanning trees.
+        'iifname "gvm*" ether daddr 01:80:c2:00:00:00-01:80:c2:00:00:0f drop',
+    ],
+    # After connection tracking, and before it confirms a new connection.
+    "from_vms": [hook("prerouting", 100), "iifname vmap @firewalls_out"],
+    "to_vms": [hook("postrouting", -200), "oifname vmap @firewalls_in"],
+}
+# For packets to the host itself. Only new connections: the host's own ones use such ports too.
+_HOST_INPUT: Final = (
+    hook("input", -10),
+    f"{_FROM_GUEST} tcp dport {BLOCKED_TCP_PORTS} tcp flags & (syn | ack) == syn drop",
+    f"{_FROM_GUEST} udp dport {BLOCKED_UDP_PORTS} drop",
+)
+
+
+class FilterTable(msgspec.Struct):
+    """The table, or a part of it. ``jumps`` has the chain by map and tap. ``inet``: definitions in that family."""
+
+    chains: dict[str, list[str]] = {}
+    jumps: dict[tuple[str, str], str] = {}
+    inet: str = ""
+
+
+def build(filters: Iterable[InterfaceFilter], firewalls: Iterable[FirewallSpec], tracking: Tracking) -> FilterTable:
+    """Return the chains of these filters, with the shared ones. ``firewalls`` are those of all taps."""
+    shared, inet = firewall_rules.shared_chains(firewalls, tracking)
+    table = FilterTable(_CHAINS | shared, inet=chain("input", _HOST_INPUT) + inet)
+    for spec in filters:
+        chains = {("taps", f"tap_{spec.tap}"): anti_spoofing.rules_of(spec)}
+        if spec.firewall is not None:
+            chains["firewalls_in", f"in_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "in")
+            chains["firewalls_out", f"out_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "out")
+        for (map_name, name), lines in chains.items():
+            table.chains[name], table.jumps[map_name, spec.tap] = lines, name
+    return table
+
+
+def script(before: FilterTable, after: FilterTable, *, rewritten: Iterable[str] = ()) -> str:
+    """Return the commands that change one into the other. The chains ``rewritten`` are always written."""
+    forced = set(rewritten)
+    changed = [name for name, lines in after.chains.items() if name in forced or before.chains.get(name) != lines]
+    deleted = sorted(before.chains.keys() - after.chains.keys())
+    lines = [
+        f'delete element {_TABLE} {map_name} {{ "{tap}" }}'
+        for (map_name, tap), name in before.jumps.items()
+        if after.jumps.get((map_name, tap)) != name
+    ]
+    lines += [f"flush chain {_TABLE} {name}" for name in (*changed, *deleted) if name in before.chains]
+    lines += [f"delete chain {_TABLE} {name}" for name in deleted]
+    if changed:
+        maps = "".join(f"  map {name} {{ type ifname : verdict; }}\n" for name in _MAPS)
+        chains = "".join(chain(name, after.chains[name]) for name in changed)
+        lines.append(f"table {_TABLE} {{\n{maps}{chains}}}")
+    for map_name in _MAPS:
+        added = [
+            f'"{key[1]}" : jump {name}'
+            for key, name in after.jumps.items()
+            if key[0] == map_name and before.jumps.get(key) != name
+        ]
+        lines += [f"add element {_TABLE} {map_name} {{ {', '.join(added)} }}"] if added else []
+    inet = replace_rules(f"inet {NAME}", after.inet) if before.inet != after.inet else ""
+    return "".join(f"{line}\n" for line in lines) + inet
+
+
+def parse(objects: list[dict[str, Any]]) -> FilterTable:
+    """Return the chains and jumps of a listing. Its rules cannot be compared with ours, so they count as wrong."""
+    table = FilterTable({item["chain"]["name"]: ["unknown"] for item in objects if "chain" in item})
+    for listed in (item["map"] for item in objects if "map" in item and item["map"]["name"] in _MAPS):
+        for tap, verdict in listed.get("elem", ()):
+            table.jumps[listed["name"], str(tap)] = (verdict.get("jump") or {}).get("target", "")
+    return table

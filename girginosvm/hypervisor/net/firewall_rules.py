@@ -1,0 +1,92 @@
+"""The nftables rules of the firewalls of VMs. Pure.
+
+They see only frames that the anti-spoofing rules have accepted, so no rule can allow a spoofed one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, Literal
+
+from girginosvm.core.host_types import InterfaceFilter
+from girginosvm.core.network_types import Direction, FirewallSpec, PacketRule
+from girginosvm.core.networks import parse_prefix
+from girginosvm.hypervisor.net import marks
+from girginosvm.hypervisor.net.nftables import chain, hook, one_of
+
+# Which module tracks the connections on bridges. With br_netfilter their state is known in IP's hooks only, and a mark
+# carries it to the bridge.
+Tracking = Literal["nf_conntrack_bridge", "br_netfilter", ""]
+_ICMP: Final = ("icmp", "ipv6-icmp")
+_DHCP: Final = {"in": ((67, 68), (547, 546)), "out": ((68, 67), (546, 547))}
+
+
+def rules_of(spec: InterfaceFilter, firewall: FirewallSpec, direction: Direction) -> list[str]:
+    """Return the rules of one direction. The comment of a rule with a counter is its position in the firewall."""
+    lines = ["jump always"]
+    if not spec.addresses:
+        lines += [f"udp sport {source} udp dport {target} accept" for source, target in _DHCP[direction]]
+    if firewall.adopts_connections:
+        lines.append("tcp flags & (syn | ack) == ack accept")
+    for position, rule in enumerate(firewall.rules):
+        if rule.direction == direction:
+            lines += [f'{match} counter {rule.action} comment "{position}"'.strip() for match in _matches(rule)]
+    return lines
+
+
+def _matches(rule: PacketRule) -> list[str]:
+    ports = [str(first) if first == last else f"{first}-{last}" for first, last in rule.ports]
+    if ports:  # a few rules are faster to install than a set
+        services = [f"{rule.protocol} dport {port}" for port in (ports if len(ports) <= 4 else [one_of(ports)])]
+    elif rule.protocol == "any":
+        services = [""]
+    else:
+        services = [f"meta l4proto {name}" for name in (_ICMP if rule.protocol == "icmp" else (rule.protocol,))]
+    if rule.remote is None:
+        return services
+    side, prefixes = "saddr" if rule.direction == "in" else "daddr", [parse_prefix(text) for text in rule.remote]
+    return [
+        f"{family} {side} {one_of(remote)} {service}"
+        for family, version in (("ip", 4), ("ip6", 6))
+        if (remote := [prefix for prefix in prefixes if prefix.version == version])
+        for service in services
+    ]
+
+
+def shared_chains(firewalls: Iterable[FirewallSpec], tracking: Tracking) -> tuple[dict[str, list[str]], str]:
+    """Return the chains for the family bridge, and the definitions for inet. Without a firewall they have no rules,
+    so that the kernel tracks nothing."""
+    bridges = sorted({(firewall.bridge, firewall.zone, firewall.is_vpc) for firewall in firewalls})
+    zones = f"map {{ {', '.join(f'{_quoted(name)} : {zone}' for name, zone, _ in bridges)} }}"
+    chains = {"zones": [hook("prerouting", -280)], "always": []}
+    if not bridges:
+        return chains, ""
+    is_native = tracking == "nf_conntrack_bridge"
+    chains["always"] = [
+        "ether type { arp, 0x8035 } accept",
+        "ether type != { ip, ip6 } drop",
+        "ct state established,related accept" if is_native else f"meta mark & {marks.ESTABLISHED:#x} != 0 accept",
+        "icmpv6 type 133-136 ip6 hoplimit 255 accept",  # neighbour discovery
+        "icmpv6 type { 130-132, 143 } ip6 hoplimit 1 accept",  # multicast listeners, which it needs
+        # The host has reassembled a routed packet, and split it again. Its first fragment decides.
+        "ip frag-off & 0x1fff != 0 accept",
+        "frag frag-off != 0 accept",
+    ]
+    if is_native:
+        chains["zones"].append(f"meta pkttype other ct zone set meta ibrname {zones}")
+        chains["zones"] += [f'meta ibrname "{name}" ct original zone set {zone}' for name, zone, vpc in bridges if vpc]
+        return chains, ""
+    chains["zones"].append(f"meta pkttype other meta mark set meta mark | {marks.BRIDGED:#x}")
+    state = [
+        f"meta mark set meta mark & {0xFFFFFFFF ^ marks.ESTABLISHED ^ marks.BRIDGED:#x}",
+        f"ct state established,related meta mark set meta mark | {marks.ESTABLISHED:#x}",
+    ]
+    zone_rule = f"meta mark & {marks.BRIDGED:#x} != 0 ct zone set iifname {zones}"
+    inet = chain("zones", [hook("prerouting", -310), zone_rule])
+    return chains, inet + "".join(
+        chain(f"{name}_state", [hook(name, -140), *state]) for name in ("prerouting", "output")
+    )
+
+
+def _quoted(name: str) -> str:
+    return f'"{name}"'

@@ -1,0 +1,15 @@
+"""The numbers by which girginosvm recognizes its own packets and routes in the kernel."""
+
+from typing import Final
+
+# Bits of the packet mark.
+GUEST: Final = 0x04000000  # a guest has sent it
+ESTABLISHED: Final = 0x02000000  # it belongs to a known connection
+BRIDGED: Final = 0x01000000  # it is not addressed to the host
+VPC: Final = 0x08000000  # it is routed from or to the VPC whose number is in the lower 16 bits
+VPC_MASK: Final = VPC | 0xFFFF
+
+# The protocol of our routes, rules and neighbours, and the metric of our addresses.
+PROTOCOL: Final = 196
+VLAN_PREFIX: Final = "gv-vlan"
+VXLAN_PREFIX: Final = "gv-vxlan"

@@ -1,0 +1,162 @@
+"""The driver ``Routing``. It lists what the kernel has of ours, and adds and deletes the difference."""
+
+from __future__ import annotations
+
+import ipaddress
+from pathlib import Path
+from typing import Final
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.network_types import NetworkSpec, RoutingSpec
+from girginosvm.hypervisor.net import marks
+from girginosvm.hypervisor.net import routing_entries as entries
+from girginosvm.hypervisor.net.firewalld import FirewalldZone
+from girginosvm.hypervisor.net.iproute import find_uplink, run_batch, set_parameter, show
+from girginosvm.hypervisor.net.nftables import Tables
+from girginosvm.hypervisor.net.routing_entries import Entry
+from girginosvm.hypervisor.net.routing_links import Links, device_name, link_commands
+
+_PROTOCOL: Final = str(marks.PROTOCOL)
+
+
+class KernelRouting:
+    """The interface ``Routing``."""
+
+    def __init__(self) -> None:
+        self._tables = Tables("girginosvm_routing")
+        self._firewalld = FirewalldZone()
+        self._is_unused = False
+
+    async def problem(self, spec: RoutingSpec) -> str:
+        """See ``Routing``."""
+        links, uplink = await _links(), await find_uplink(spec.uplink)
+        try:
+            for network in spec.networks:
+                link_commands(network, {network.bridge: {"address": ""}, **links}, uplink, spec.address)
+        except HostError as error:
+            return error.detail
+        return ""
+
+    async def apply(self, spec: RoutingSpec) -> dict[str, str]:
+        """See ``Routing``. The filter comes first, because a VXLAN device opens a port."""
+        await self._firewalld.ensure(spec.forwarded)
+        if self._is_unused and not spec.networks:
+            return {}
+        self._is_unused = False
+        await self._tables.ensure(entries.nftables_definitions(spec))
+        uplink, links = await find_uplink(spec.uplink), await _links()
+        problems = await _ensure_links(spec, links, uplink)
+        next_hops = await _next_hops(spec)
+        desired = {
+            entry: network.bridge
+            for network in spec.networks
+            if network.bridge not in problems
+            for entry in entries.entries_of(network, uplink, next_hops)
+        }
+        observed = await _observe_entries(links)
+        for program in ("ip", "bridge"):
+            commands = {f"{entry.kind} delete {entry.arguments}": "" for entry in observed - desired.keys()}
+            commands |= {_add(entry): bridge for entry, bridge in desired.items() if entry not in observed}
+            own = {
+                command: bridge
+                for command, bridge in commands.items()
+                if command.startswith("fdb") == (program != "ip")
+            }
+            problems = await _run(own, program) | problems
+        self._is_unused = not spec.networks
+        return problems
+
+
+def _add(entry: Entry) -> str:
+    verb = {"rule": "add", "fdb": "append"}.get(entry.kind, "replace")
+    return f"{entry.kind} {verb} {entry.arguments}"
+
+
+async def _run(commands: dict[str, str], program: str = "ip") -> dict[str, str]:
+    """Run commands, each for a bridge or for none. Returns the first error of each bridge."""
+    errors = await run_batch(list(commands), program)
+    return {commands[line]: f"{program} {line}: {error}" for line, error in reversed(errors.items()) if commands[line]}
+
+
+async def _links() -> Links:
+    return {link["ifname"]: link for link in await show("-details", "address")}
+
+
+async def _ensure_links(spec: RoutingSpec, links: Links, uplink: str) -> dict[str, str]:
+    unused = links.keys() - {device_name(network) for network in spec.networks}
+    commands = {
+        f"link delete dev {name}": "" for name in unused if name.startswith((marks.VLAN_PREFIX, marks.VXLAN_PREFIX))
+    }
+    problems = {}
+    for network in spec.networks:
+        try:
+            commands |= dict.fromkeys(link_commands(network, links, uplink, spec.address), network.bridge)
+            _set_parameters(network, links, uplink)
+        except HostError as error:
+            problems[network.bridge] = error.detail
+    return await _run(commands) | problems
+
+
+def _set_parameters(network: NetworkSpec, links: Links, uplink: str) -> None:
+    bridge = network.bridge
+    if any("." in gateway for gateway in network.gateways):
+        set_parameter("ipv4/ip_forward", 1)
+        set_parameter(f"ipv4/conf/{bridge}/{'src_valid_mark' if network.kind == 'vpc' else 'proxy_arp'}", 1)
+    if network.kind == "routed":  # otherwise each answer is up to 0.8 s late
+        set_parameter(f"ipv4/neigh/{bridge}/proxy_delay", 0)
+        set_parameter(f"ipv4/neigh/{uplink}/proxy_delay", 0)
+    if any(":" in gateway for gateway in network.gateways):
+        if uplink in links:  # a router would ignore the advertisements from which it has its own default route
+            set_parameter(f"ipv6/conf/{uplink}/accept_ra", 2, only_from=1)
+            set_parameter(f"ipv6/conf/{uplink}/proxy_ndp", 1)
+            set_parameter(f"ipv6/neigh/{uplink}/proxy_delay", 0)
+        set_parameter(f"ipv6/conf/{bridge}/disable_ipv6", 0)
+        set_parameter("ipv6/conf/all/forwarding", 1)
+    elif links[bridge].get("ifalias") == "girginosvm" and Path("/proc/sys/net/ipv6").exists():
+        set_parameter(f"ipv6/conf/{bridge}/disable_ipv6", 1)  # the host takes no address in a network of its guests
+
+
+async def _next_hops(spec: RoutingSpec) -> dict[str, tuple[str, str]]:
+    """Gateway and device towards each other node, from the most specific route of the host."""
+    if not any(network.kind == "routed" for network in spec.networks):
+        return {}
+    version = 6 if ":" in spec.address else 4
+    routes = [
+        (ipaddress.ip_network(row["dst"].replace("default", "::/0" if version == 6 else "0.0.0.0/0")), row)
+        for row in await show(f"-{version}", "route")
+        if "dev" in row and row.get("protocol") != _PROTOCOL
+    ]
+    routes.sort(key=lambda pair: -pair[0].prefixlen)
+    next_hops = {}
+    for node in map(ipaddress.ip_address, spec.nodes):
+        if row := next((row for target, row in routes if node in target), None):
+            next_hops[str(node)] = row.get("gateway", str(node)), row["dev"]
+    return next_hops
+
+
+async def _observe_entries(links: Links) -> set[Entry]:
+    found = {
+        entries.address(f"{own['local']}/{own['prefixlen']}", name)
+        for name, link in links.items()
+        for own in link.get("addr_info", ())
+        if own.get("metric") == marks.PROTOCOL and link.get("ifalias") == "girginosvm"
+    }
+    for row in await show("route", "show", "table", "all", "proto", _PROTOCOL):
+        if row.get("metric") == marks.PROTOCOL:
+            target, kind, table = (
+                str(ipaddress.ip_network(row["dst"])),
+                row.get("type", "unicast"),
+                row.get("table", "main"),
+            )
+            found.add(
+                entries.route(target, kind=kind, via=row.get("gateway", ""), device=row.get("dev", ""), table=table)
+            )
+    for row in (*await show("neighbour", "show", "nud", "permanent"), *await show("neighbour", "show", "proxy")):
+        if row.get("protocol") == _PROTOCOL:
+            found.add(entries.neighbour(row["dst"], row["dev"], row.get("lladdr", "")))
+    found |= {entries.rule(row["table"]) for row in await show("rule") if row.get("protocol") == _PROTOCOL}
+    if any(name.startswith(marks.VXLAN_PREFIX) for name in links):
+        for row in await show("fdb", "show", program="bridge"):
+            if "dst" in row and row["ifname"].startswith(marks.VXLAN_PREFIX):
+                found.add(entries.tunnel(row["mac"], row["ifname"], row["dst"]))
+    return found

@@ -1,0 +1,164 @@
+"""The addresses, routes, neighbours and nftables rules of routed networks and VPCs. Pure.
+
+VPCs may have the addresses of each other and of the host. So the host has no address in them. Each has a routing table
+that a packet mark selects, and a zone in which its connections to the outside are tracked.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from girginosvm.core.network_types import GATEWAY_MAC, LINK_GATEWAY, LINK_GATEWAY6, VXLAN_PORT, NetworkSpec, RoutingSpec
+from girginosvm.hypervisor.net import marks
+from girginosvm.hypervisor.net.nftables import chain, hook, one_of
+
+
+class Entry(NamedTuple):
+    """An object of ip(8) or bridge(8), with the arguments that add or delete it."""
+
+    kind: str
+    arguments: str
+
+
+def route(target: str, *, kind: str = "unicast", via: str = "", device: str = "", table: str = "main") -> Entry:
+    """A route. Its metric keeps it apart from a route of the host to the same target."""
+    next_hop = (f" via {via}" if via else "") + (f" dev {device}" if kind != "unreachable" else "")
+    return Entry("route", f"{kind} {target}{next_hop} table {table} proto {marks.PROTOCOL} metric {marks.PROTOCOL}")
+
+
+def address(text: str, device: str) -> Entry:
+    """An address of the host, with its prefix length."""
+    scope = " nodad" if ":" in text else " scope link" if text.startswith(f"{LINK_GATEWAY}/") else ""
+    return Entry("address", f"{text} dev {device} metric {marks.PROTOCOL}{scope}")
+
+
+def neighbour(target: str, device: str, mac: str = "") -> Entry:
+    """A permanent neighbour. Without ``mac``: an address for which the host answers."""
+    what = f"{target} lladdr {mac}" if mac else f"proxy {target}"
+    return Entry("neighbour", f"{what} dev {device} protocol {marks.PROTOCOL}")
+
+
+def rule(table: str) -> Entry:
+    """The rule that selects the table of a VPC, whose number is also its mark."""
+    return Entry(
+        "rule", f"pref {marks.PROTOCOL} fwmark {table}/{marks.VPC_MASK} table {table} protocol {marks.PROTOCOL}"
+    )
+
+
+def tunnel(mac: str, device: str, node: str) -> Entry:
+    """The node to which frames for a MAC address are sent."""
+    return Entry("fdb", f"{mac} dev {device} dst {node} self")
+
+
+def entries_of(network: NetworkSpec, uplink: str, next_hops: Mapping[str, tuple[str, str]]) -> Iterator[Entry]:
+    """All entries of a network. ``next_hops`` has gateway and device by the address of each other node."""
+    if network.kind == "vpc":
+        yield from _vpc_entries(network)
+    elif network.kind == "routed":
+        yield from _routed_entries(network, uplink, next_hops)
+    elif network.kind == "nat":  # the driver of bridges has its IPv4
+        yield from _gateways(network)
+        yield from (route(cidr, device=network.bridge) for cidr in network.cidrs)
+
+
+def _gateways(network: NetworkSpec) -> Iterator[Entry]:
+    for gateway in network.gateways:
+        if ":" in gateway:
+            yield address(f"{LINK_GATEWAY6}/64", network.bridge)
+        if gateway != LINK_GATEWAY6:
+            yield address(str(ipaddress.ip_interface(gateway)), network.bridge)
+
+
+def _routed_entries(network: NetworkSpec, uplink: str, next_hops: Mapping[str, tuple[str, str]]) -> Iterator[Entry]:
+    yield from _gateways(network)
+    # Packets for free addresses would go back to the provider. A prefix of IPv6 may be the host's own one too.
+    targets = {cidr: route(cidr, kind="unreachable") for cidr in network.cidrs if not cidr.endswith("/64")}
+    for endpoint in network.endpoints:
+        via, device = next_hops.get(endpoint.node, ("", ""))
+        for own in map(ipaddress.ip_interface, endpoint.addresses):
+            target = str(own.network)
+            if not endpoint.node:
+                targets[target] = route(target, device=network.bridge)
+                yield neighbour(str(own.ip), uplink)
+            elif via and (":" in via) == (own.version == 6):
+                targets[target] = route(target, via=via, device=device)
+            else:
+                targets[target] = route(target, device=uplink)  # the other node answers for it there
+    yield from targets.values()
+
+
+def _vpc_entries(network: NetworkSpec) -> Iterator[Entry]:
+    device, table = f"{marks.VXLAN_PREFIX}{network.number}", str(marks.VPC | network.number)
+    for endpoint in network.endpoints:
+        if endpoint.node:
+            yield tunnel(endpoint.mac, device, endpoint.node)
+            yield tunnel("00:00:00:00:00:00", device, endpoint.node)  # broadcasts
+        elif network.gateways:
+            yield neighbour(endpoint.addresses[0], network.bridge, endpoint.mac)
+    for gateway in network.gateways:
+        yield address(f"{LINK_GATEWAY}/32", network.bridge)
+        yield rule(table)
+        yield route(network.cidrs[0], device=network.bridge, table=table)
+        yield route(f"{gateway}/32", kind="local", device=network.bridge, table=table)  # so the host answers ARP
+
+
+def nftables_definitions(spec: RoutingSpec) -> dict[str, str]:
+    """The contents of the table, by family."""
+    masquerading, forwarding = [hook("postrouting", 100, "nat")], [hook("forward", -10)]
+    for network in spec.networks:
+        if network.kind == "nat":
+            bridge = f'"{network.bridge}"'
+            masquerading.append(f"ip6 saddr {network.cidrs[0]} oifname != {bridge} masquerade")
+            forwarding.append(f"oifname {bridge} iifname != {bridge} ct state != {{ established, related }} drop")
+    nat = chain("nat6", masquerading) + chain("nat6_forward", forwarding) if len(forwarding) > 1 else ""
+    vpcs = [network for network in spec.networks if network.kind == "vpc"]
+    if not vpcs:
+        return {"inet": nat, "arp": "", "bridge": ""}
+    inet, arp = _vpc_gateway_chains([network for network in vpcs if network.gateways])
+    # Each node is the gateway of its own VMs only.
+    bridge = chain("input", [hook("input", -300), f'iifname "{marks.VXLAN_PREFIX}*" drop'])
+    return {"inet": nat + _vpc_isolation_chains(spec, vpcs) + inet, "arp": arp, "bridge": bridge}
+
+
+def _vpc_isolation_chains(spec: RoutingSpec, vpcs: list[NetworkSpec]) -> str:
+    bridges = one_of(f'"{network.bridge}"' for network in vpcs)
+    from_vpc = f"iifname {bridges}"
+    inside = ", ".join(f'"{network.bridge}" . "{network.bridge}"' for network in vpcs)
+    family = "ip6" if ":" in spec.address else "ip"
+    nodes = [node for node in spec.nodes if (":" in node) == (family == "ip6")]
+    to_host = [hook("input", -10), f"{from_vpc} ct status dnat icmp type echo-request accept", f"{from_vpc} drop"]
+    if nodes:
+        to_host.append(f"udp dport {VXLAN_PORT} {family} saddr {one_of(nodes)} {family} daddr {spec.address} accept")
+    forwarding = [
+        hook("forward", -10),
+        f"iifname . oifname {{ {inside} }} accept",  # br_netfilter shows bridged packets here
+        f"{from_vpc} meta mark & {marks.VPC:#x} == 0 drop",
+        f"{from_vpc} ct state invalid drop",  # it would leave with its private address
+        f"{from_vpc} ip daddr 169.254.0.0/16 drop",
+    ]
+    # With br_netfilter, the rule of a NAT network with the same addresses would apply to bridged packets.
+    no_nat = chain("inside", [hook("postrouting", 90, "nat"), f"oifname {bridges} snat ip to ip saddr"])
+    return no_nat + chain("input", [*to_host, f"udp dport {VXLAN_PORT} drop"]) + chain("forward", forwarding)
+
+
+def _vpc_gateway_chains(vpcs: list[NetworkSpec]) -> tuple[str, str]:
+    if not vpcs:
+        return "", ""
+
+    def by_bridge(flags: int) -> str:
+        return "iifname map { " + ", ".join(f'"{vpc.bridge}" : {flags | vpc.number}' for vpc in vpcs) + " }"
+
+    gateways = ", ".join(f'"{vpc.bridge}" . {vpc.gateways[0]}' for vpc in vpcs)
+    to_gateway, is_vpc = f"meta nfproto ipv4 ether daddr {GATEWAY_MAC}", f"ct mark & {marks.VPC:#x} != 0"
+    restore = f"{is_vpc} meta mark set ct mark"
+    chains = {
+        "zones": [hook("prerouting", -300), f"{to_gateway} ct original zone set {by_bridge(0)}"],
+        "marks": [hook("prerouting", -150), f"{to_gateway} ct mark set {by_bridge(marks.VPC)}", restore],
+        "replies": [hook("output", -150, "route"), restore],
+        "pings": [hook("prerouting", -100, "nat"), f"iifname . ip daddr {{ {gateways} }} dnat ip to {LINK_GATEWAY}"],
+        "outside": [hook("postrouting", 100, "nat"), f"{is_vpc} masquerade"],
+    }
+    arp = chain("input", [hook("input", 0), f"meta mark set {by_bridge(marks.VPC)}"])
+    return "".join(chain(name, lines) for name, lines in chains.items()), arp

@@ -1,0 +1,72 @@
+"""Networks and firewalls on two nodes: a join brings them along, and crashes lose nothing."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.kill_points import kill_points
+from tests.support.node_cluster import join, run_nodes
+from tests.support.node_processes import create_qcow2
+
+# For each step, a request that reaches it.
+REQUESTS = {
+    "filter.counters": ("GET", "/v1/vms/web/firewall", None),
+    "filter.pin_gateways": (
+        "POST",
+        "/v1/arpguard/pins",
+        {"bridge": "pub", "macs": ["02-00-00-00-00-0A"], "force": True},
+    ),
+    "routing.problem": ("POST", "/v1/vpcs", {"name": "a{n}", "cidr": "10.0.0.0/24"}),
+    "routing.apply": ("POST", "/v1/networks", {"name": "b{n}", "bridge": "br{n}"}),
+    "neighbours.announce": ("POST", "/v1/vms/web/arp-flush", {}),
+    "neighbours.forget": ("POST", "/v1/vms/web/arp-flush", {}),
+    "neighbours.probe": ("POST", "/v1/leases/sync", {}),
+    "domains.guest_addresses": ("POST", "/v1/leases/sync", {}),
+    "neighbours.advertise": ("POST", "/v1/vms", {"name": "c{n}", "image": "tiny", "network": "pub"}),
+}
+NETWORK_FAILPOINTS = tuple(f"agent/{step}:{side}" for step in REQUESTS for side in ("before", "after"))
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    """The second node has joined with a VM in a routed network of its own."""
+    with run_nodes(tmp_path_factory.mktemp("networks")) as start_node:
+        first, second = start_node("n1"), start_node("n2").ready()
+        second.upload_image("tiny", create_qcow2(second.root / "tiny.qcow2"))
+        document = "- {name: pub, bridge: br-pub, cidr: 203.0.113.8/29, cidr6: '2001:db8::/56', slaac: yes, node: n2}"
+        for path, body in (
+            ("networks/import", {"document": document}),
+            ("security-groups", {"name": "ssh", "document": "[{protocol: tcp, ports: 22}]"}),
+            ("vms", {"name": "web", "image": "tiny", "network": "pub", "address6": "2001:db8:0:7::/64"}),
+            ("vms/web/firewall", {"groups": ["ssh"]}),
+        ):
+            answer = second.call("POST", f"/v1/{path}", body)
+            assert "code" not in answer, answer
+        second.wait_for("/v1/vms/web", lambda vm: vm["state"] == "running")
+        join(second, first.ready(), "n2", confirm=True)
+        first.wait_for("/v1/vms/web", lambda vm: vm.get("state") == "running")
+        yield first, second
+
+
+def test_vm_joins_with_its_addresses_and_its_firewall(nodes):
+    first, _ = nodes
+    assert first.call("GET", "/v1/vms/web")["addresses"] == ["203.0.113.8", "2001:db8:0:7::/64"]
+    network = first.call("GET", "/v1/networks/pub")
+    assert (network["kind"], network["node"], network["firewall"], network["slaac"]) == ("routed", "n2", "locked", True)
+    assert first.wait_for("/v1/vms/web/firewall", lambda answer: answer["state"] == "active")["preset"] == "ssh-only"
+    assert first.call("POST", "/v1/leases/repair", {})["complete"]
+
+
+@pytest.mark.parametrize("point", kill_points(NETWORK_FAILPOINTS))
+def test_request_completes_after_kill(nodes, point):
+    node, number = nodes[1], NETWORK_FAILPOINTS.index(point)
+    method, path, body = REQUESTS[point.removeprefix("agent/").partition(":")[0]]
+    body = body and {name: value.format(n=number) if isinstance(value, str) else value for name, value in body.items()}
+    killed = len(node.killed)
+    (node.root / "fuse").write_text(point)
+    answer = node.call(method, path, body, key=f"k{number}" * (method == "POST"))
+    assert "code" not in answer, answer
+    node.wait_until(lambda: len(node.killed) > killed, point)
+    if "operation" in answer:
+        node.wait_for(f"/v1/operations/{answer['operation']}", lambda operation: operation["state"] == "done")
+    assert node.wait_for("/v1/vms/web/firewall", lambda answer: answer["state"] == "active")["preset"] == "ssh-only"

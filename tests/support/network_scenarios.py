@@ -1,0 +1,166 @@
+"""Real packets through each kind of network. They run on this machine, and in a host with Debian's kernel, which has
+VLANs and tracks connections on bridges as AlmaLinux does: ``python -m tests.support.network_scenarios NAME...``."""
+
+from __future__ import annotations
+
+import select
+import socket
+import sys
+from contextlib import ExitStack
+
+from girginosvm.features.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.firewall.groups import SetGroup
+from girginosvm.features.firewall.handlers import show_firewall
+from girginosvm.features.firewall.queries import CheckPacket, ShowFirewall
+from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.vpc import CreateVpc
+from tests.support.network_lab import ADMIN, OUTSIDE, OUTSIDE6, NetworkLab
+
+DUAL_STACK = {"cidr": "192.0.2.0/24", "cidr6": "2001:db8:1::/64"}
+
+
+def assert_carries(sender, receiver):
+    sender.sendall(b"x" * 5000)
+    assert receiver.makefile("rb").read(5000) == b"x" * 5000
+
+
+def vlan_is_tagged_on_the_uplink_and_locked(lab):
+    lab.outside.ip("link add link switch name vlan up type vlan id 4001", "address add 49.12.158.177/29 dev vlan")
+    network = lab.run(
+        AddNetwork(name="pub", bridge="br-vsw", cidr="49.12.158.176/29", gateway="49.12.158.177", vlan=4001)
+    )
+    guest = lab.create_guest(network)
+    assert guest.seen_as(lab.outside, OUTSIDE) == "49.12.158.178"
+    assert lab.outside.is_blocked(guest, guest.address)
+    assert "ct state" in guest.node.run("nft", "list chain bridge girginosvm always")
+    lab.run(SetPreset(vm=guest.id, name="web"))
+    assert lab.outside.seen_as(guest, guest.address) == "49.12.158.177"
+    assert lab.outside.is_blocked(guest, guest.address, 22)
+
+
+def routed_addresses_follow_their_vm_and_show_only_the_macs_of_nodes(lab):
+    first, second = lab.nodes
+    lab.outside.ip(f"route add 203.0.113.8/29 via {first.address}", "route add 2001:db8:2::/56 via 2001:db8:ffff::a1")
+    fields = {"cidr": "203.0.113.8/29", "gateway": "203.0.113.9", "cidr6": "2001:db8:2::/56"}
+    subnet = lab.run(AddNetwork(name="subnet", bridge="br-subnet", kind="routed", firewall="web", **fields))
+    single = lab.run(AddNetwork(name="single", bridge="br-single", cidr="198.51.100.77/32", cidr6="2001:db8:ffff::/64"))
+    near, far, alone = lab.create_guest(subnet), lab.create_guest(subnet, 1), lab.create_guest(single, firewall="web")
+    assert (near.address6, far.address6, alone.address6) == ("2001:db8:2:1::1", "2001:db8:2:2::1", "2001:db8:ffff::10")
+    for guest in (near, far, alone):
+        assert (guest.seen_as(lab.outside, OUTSIDE), lab.outside.seen_as(guest, guest.address)) == (
+            guest.address,
+            OUTSIDE,
+        )
+        assert guest.seen_as(lab.outside, OUTSIDE6) == guest.address6
+        assert lab.outside.is_blocked(guest, guest.address, 22)
+    assert near.seen_as(far, far.address) == near.address
+    client, server = alone.connect(lab.outside, OUTSIDE, 81)
+    lab.migrate(alone)
+    assert second.mac in lab.outside.ip(f"neighbour show {alone.address}")
+    assert_carries(server, client)
+    assert "52:54:00" not in lab.outside.run("bridge", "fdb")
+
+
+def vpcs_with_the_same_addresses_are_separate(lab):
+    # They are also those of a NAT network of the hosts.
+    lab.run(AddNetwork(name="nat", bridge="br-nine", kind="nat", cidr="10.9.0.0/24", gateway="10.9.0.254"))
+    vpcs = [lab.run(CreateVpc(name=name, cidr="10.9.0.0/24")) for name in ("one", "two")]
+    one, two = (lab.create_guest(vpc, firewall="web") for vpc in vpcs)
+    peer = lab.create_guest(vpcs[0], len(lab.nodes) - 1)
+    assert (one.address, two.address, peer.address) == ("10.9.0.2", "10.9.0.2", "10.9.0.3")
+    assert_carries(*one.connect(peer, peer.address, 22))
+    assert two.is_blocked(peer, peer.address)
+    for client, server in [guest.connect(lab.outside, OUTSIDE, 80, source_port=5000) for guest in (one, two)]:
+        assert server.getpeername()[0] == one.node.address
+        assert_carries(server, client)
+    two.run("ping", "-c1", "-W10", "10.9.0.1")
+    assert all(one.is_blocked(one.node, address) for address in ("10.9.0.1", one.node.address))
+
+
+def vpc_follows_its_vm_and_accepts_tunnels_of_nodes_only(lab):
+    vpc = lab.run(CreateVpc(name="one", cidr="10.9.0.0/24", cidr6="fd00:9::/64", isolated=True))
+    moving, staying = lab.create_guest(vpc, firewall="locked"), lab.create_guest(vpc)
+    client, server = moving.connect(staying, staying.address, 22)
+    lab.migrate(moving)
+    assert_carries(server, client)
+    assert moving.seen_as(staying, staying.address6) == moving.address6
+    assert staying.is_blocked(moving, moving.address)
+    frames, nat = (
+        staying.frames("eth0", 0x88B5),
+        lab.engine.rows("SELECT id AS network FROM network WHERE kind = 'nat'"),
+    )
+    number = lab.engine.rows("SELECT number FROM network WHERE kind = 'vpc'")[0]["number"]
+    packet = b"\x08\0\0\0" + (number << 8).to_bytes(4) + b"\xff" * 6 + b"\2\0\0\0\0\x99\x88\xb5"
+    for name, sender in {b"stranger": lab.outside, b"guest": lab.create_guest(nat[0], 1), b"node": moving.node}.items():
+        sender.seen_as(staying.node, staying.node.address)
+        sender.socket(socket.AF_INET, socket.SOCK_DGRAM).sendto(packet + name, (staying.node.address, 4789))
+    assert frames.recv(100).endswith(b"node")
+
+
+def connections_of_one_network_open_no_firewall_in_another(lab):
+    networks = [lab.run(AddNetwork(name=name, bridge=f"br-{name}", cidr="10.8.0.0/24")) for name in ("one", "two")]
+    ends = []
+    for network in networks:
+        for preset in ("locked", "open"):
+            ends.append(lab.create_guest(network, firewall=preset).socket(socket.AF_INET, socket.SOCK_DGRAM))
+            ends[-1].bind(("", 53))
+    locked, server, other_locked, other_server = ends
+    locked.sendto(b"question", ("10.8.0.2", 53))
+    assert server.recv(100) == b"question"
+    other_server.sendto(b"unasked", ("10.8.0.1", 53))
+    server.sendto(b"a" * 4000, ("10.8.0.1", 53))
+    assert locked.recv(5000) == b"a" * 4000
+    assert not select.select([other_locked], [], [], 0.2)[0]
+
+
+def firewall_does_what_its_test_says(lab):
+    network = lab.run(AddNetwork(name="lan", bridge="br-lan", firewall="open", **DUAL_STACK))
+    guest, friend, stranger = (lab.create_guest(network) for _ in range(3))
+    lab.run(SetGroup(name="team", document='[{protocol: tcp, ports: 22, source: "group:team"}]'))
+    lab.run(SetFirewall(vm=friend.id, groups=("team",), default_in="accept"))
+    rules = f"""
+    - {{action: drop, protocol: tcp, ports: 8001, source: {stranger.address}}}
+    - {{protocol: tcp, ports: "1,3,5,7,8000-8002", source: network}}
+    - {{protocol: icmp, source: "192.0.2.0/25, 192.0.2.7, 2001:db8::/32"}}
+    - {{direction: out, action: drop, protocol: tcp, ports: 25}}"""
+    lab.run(SetFirewall(vm=guest.id, document=rules, groups=("team",)))
+    verdicts = ""
+    for other, family in ((friend, "address"), (friend, "address6"), (stranger, "address"), (stranger, "address6")):
+        for direction, port in (("out", 80), ("out", 25), ("in", 22), ("in", 8001), ("in", 8003)):
+            check = CheckPacket(vm=guest.id, remote=getattr(other, family), port=port, direction=direction)
+            passes = check.fetch(lab.engine.reader).passes
+            client, server = (other, guest) if direction == "in" else (guest, other)
+            assert (client.seen_as if passes else client.is_blocked)(server, getattr(server, family), port), check
+            verdicts += "+" if passes else "-"
+    assert verdicts == "+-++-+-++-+----+--+-"
+    shown = guest.node.call(show_firewall, guest.node.context, ShowFirewall(vm=guest.id), ADMIN)
+    assert (shown.state, [rule.packets for rule in shown.rules[:5]]) == ("active", [1, 3, 0, 4, 2])
+
+
+def deleted_networks_leave_nothing(lab):
+    (node, *_), listings = lab.nodes, ("route show table all", "rule", "neighbour show proxy")
+    lab.reconcile()
+    before = set(node.ip(*listings).splitlines())
+    network = lab.run(
+        AddNetwork(name="pub", bridge="br-pub", kind="routed", cidr="203.0.113.8/29", cidr6="2001:db8:2::/56")
+    )
+    node.restart_agent()
+    lab.run(RemoveNetwork(network=network["network"]))
+    assert not [line for line in set(node.ip(*listings).splitlines()) - before if "196" in line or "br-pub" in line]
+
+
+# By the number of nodes that they need.
+SCENARIOS = {
+    routed_addresses_follow_their_vm_and_show_only_the_macs_of_nodes: 2,
+    vpcs_with_the_same_addresses_are_separate: 2,
+    vpc_follows_its_vm_and_accepts_tunnels_of_nodes_only: 2,
+    connections_of_one_network_open_no_firewall_in_another: 1,
+    firewall_does_what_its_test_says: 1,
+    deleted_networks_leave_nothing: 1,
+}
+
+if __name__ == "__main__":
+    for scenario in map(globals().get, sys.argv[1:]):
+        with ExitStack() as stack:
+            scenario(NetworkLab(stack, SCENARIOS.get(scenario, 1)))
+        print(scenario.__name__)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import difflib
+import itertools
 from collections.abc import Sequence
 from typing import Final
 
@@ -171,8 +172,9 @@ def suggest_command(names: Sequence[str], words: Sequence[str]) -> str:
     Suggests only commands for the same resource: a wrong guess could do something else than the user wanted.
     """
     words = [word.lower() for word in words[:3]]
-    for count in (2, 1):
-        if (alias := _COMMAND_ALIASES.get(" ".join(words[:count]), "")) in names:
+    spellings = (words, [_RESOURCE_ALIASES.get(word, word) for word in words[:1]] + words[1:])
+    for spelling, count in itertools.product(spellings, (3, 2, 1)):
+        if (alias := _COMMAND_ALIASES.get(" ".join(spelling[:count]), "")) in names:
             return alias
     resource = _find_resource(names, words[0]) if words else ""
     if not resource:

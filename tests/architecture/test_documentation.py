@@ -51,7 +51,7 @@ def test_links_and_commands_are_valid(page: Path) -> None:
     for command in find_commands(text):
         words = shlex.split(command)[1:]
         assert is_valid_command(words), command
-    for words in map(str.split, re.findall(r"`girginosvm ([a-z ]+)", text)):
+    for words in map(str.split, re.findall(r"`girginosvm ([a-z][a-z -]*)", text)):
         is_daemon = words[0] in dict(commands.DAEMONS)
         assert is_daemon or commands.match_command((*COMMANDS, *commands.LOCAL_COMMANDS), words)[0], words
 

@@ -124,7 +124,8 @@ def test_message_codes_match_catalogue() -> None:
         code
         for path in MESSAGE_SOURCES
         for code in re.findall(
-            r'"((?:step|level|acceleration|fault|ha)\.[a-z-]+)"', (PACKAGE / path).read_text(encoding="utf-8")
+            r'(?<!permission=)"((?:step|level|acceleration|fault|ha)\.[a-z-]+)"',
+            (PACKAGE / path).read_text(encoding="utf-8"),
         )
     }
     # The source uses these without a literal code, because they have no values.

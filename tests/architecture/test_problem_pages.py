@@ -45,6 +45,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
         "node-cordoned",
         "node-unheard",
         "firmware-missing",
+        "network-unavailable",
         "group-apart",
     ],
     ("raft/single_node.py", "code"): ["journal-full", "journal-faulty"],

@@ -58,9 +58,9 @@ async def test_link_local_learning_is_switched_off(namespace: str) -> None:
     run_program("ip", "link", "add", "br-old", "up", "type", "bridge")
     bridges, old = NetlinkBridges(), BridgeSpec("br-old")
     observed = await bridges.observe()
-    assert plan((old,), (), observed, ()) == (EnsureBridge(old, "the bridge learns addresses from unfiltered frames"),)
+    assert plan((old,), observed) == (EnsureBridge(old, "the bridge learns addresses from unfiltered frames"),)
     await bridges.ensure(old)
-    assert plan((old,), (), await bridges.observe(), ()) == ()
+    assert plan((old,), await bridges.observe()) == ()
 
 
 @pytest.mark.host
@@ -85,11 +85,11 @@ async def test_changed_bridge_is_restored(namespace: str) -> None:
     for line in ("addr del 192.0.2.1/24 dev br-nat", "addr add 192.0.2.1/25 dev br-nat", "link set br-nat mtu 1400"):
         run_program("ip", *line.split())
     (bridge,) = await bridges.observe()
-    assert [type(step) for step in plan((NAT,), (), (bridge,), ())] == [EnsureBridge]
+    assert [type(step) for step in plan((NAT,), (bridge,))] == [EnsureBridge]
     await bridges.ensure(NAT)
     (bridge,) = await bridges.observe()
     assert (bridge.mtu, bridge.addresses) == (1500, ("192.0.2.1/24",))
-    assert plan((NAT,), (), (bridge,), ()) == ()
+    assert plan((NAT,), (bridge,)) == ()
 
 
 @pytest.mark.host
@@ -105,7 +105,7 @@ async def test_interrupted_bridge_removal_is_completed(namespace: str, monkeypat
         await bridges.remove(NAT.name)
     monkeypatch.undo()
     remaining = await bridges.observe()
-    assert [type(step) for step in plan((), (), remaining, ())] == [RemoveBridge]
+    assert [type(step) for step in plan((), remaining)] == [RemoveBridge]
     await bridges.remove(NAT.name)
     assert await bridges.observe() == ()
     assert "nat" not in run_program("nft", "list", "tables")
@@ -182,7 +182,7 @@ async def test_nat_of_old_release_is_removed_from_host_bridge(namespace: str) ->
     await run_checked("nft", "-f", "-", stdin=rules.encode())
     bridges = NetlinkBridges()
     observed = await bridges.observe()
-    assert plan((), (), observed, ()) == (RemoveBridge("br0", "no network uses it"),)
+    assert plan((), observed) == (RemoveBridge("br0", "no network uses it"),)
     await bridges.remove("br0")
     assert "nat" not in run_program("nft", "list", "tables")
     assert [bridge.name for bridge in await bridges.observe()] == ["br0"]
@@ -196,10 +196,10 @@ async def test_host_bridge_is_restored_after_last_network(namespace: str, alias:
     run_program("ip", "link", "set", "br0", "alias", alias)
     before = run_program("ip", "-d", "link", "show", "br0"), run_program("ip", "address", "show", "br0")
     bridges = NetlinkBridges()
-    assert plan((), (), await bridges.observe(), ()) == ()
+    assert plan((), await bridges.observe()) == ()
     await bridges.ensure(BridgeSpec("br0"))
     assert [bridge.learns_unfiltered for bridge in await bridges.observe()] == [False]
-    for step in plan((), (), await bridges.observe(), ()):
+    for step in plan((), await bridges.observe()):
         assert isinstance(step, RemoveBridge)
         await bridges.remove(step.name)
     after = run_program("ip", "-d", "link", "show", "br0"), run_program("ip", "address", "show", "br0")
@@ -227,9 +227,9 @@ async def test_gateway_mac_is_stable(namespace: str, existing: bool) -> None:
         run_program("ip", "link", "set", "gvm9", "master", NAT.name)
     bridges = NetlinkBridges()
     old_mac = read_mac(NAT.name) if existing else ""
-    assert [type(step) for step in plan((NAT,), (), await bridges.observe(), ())] == [EnsureBridge]
+    assert [type(step) for step in plan((NAT,), await bridges.observe())] == [EnsureBridge]
     await bridges.ensure(NAT)
-    assert plan((NAT,), (), await bridges.observe(), ()) == ()
+    assert plan((NAT,), await bridges.observe()) == ()
     mac = read_mac(NAT.name)
     assert mac == (old_mac or mac)
     for n in (3, 2, 1):

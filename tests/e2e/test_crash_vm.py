@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.hypervisor.net.anti_spoofing import parse_ruleset
+from girginosvm.hypervisor.net import filter_table
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import NETWORK_OPTIONS, CommandError, LabNode
 from tests.support.lab.namespaces import wait_until
@@ -33,11 +33,8 @@ def node(host: LabHost, tiny: Path) -> LabNode:
 
 
 def vm_state(host: LabHost, node: LabNode) -> dict[str, object]:
-    """What exists of VMs on the host, by kind. Filters and leases are None while they cannot be read."""
-    bridge_table, inet_table = (
-        json.loads(host.run("nft", "-j", "list", "table", family, "girginosvm").stdout) for family in ("bridge", "inet")
-    )
-    rules = parse_ruleset(bridge_table, inet_table)
+    """What exists of VMs on the host, by kind. The leases are None while they cannot be read."""
+    table = filter_table.parse(json.loads(host.run("nft", "-j", "list table bridge girginosvm").stdout)["nftables"])
     try:
         leases = len(node("ipam", "leases"))
     except CommandError:  # the agent is restarting
@@ -47,7 +44,7 @@ def vm_state(host: LabHost, node: LabNode) -> dict[str, object]:
         "defined": sorted(host.run("virsh", "list", "--all", "--uuid").stdout.split()),
         "disks": sorted(file.name[:36] for file in (host.root / HOME / "storage").glob("[!.]*")),
         "seeds": sorted(file.name[:36] for file in (host.root / HOME / "seeds").iterdir()),
-        "filters": None if rules is None else len(rules),
+        "filters": len(table.jumps),
         "leases": leases,
     }
 

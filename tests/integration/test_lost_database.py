@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -108,11 +109,12 @@ def test_follower_without_database_fetches_snapshot(start_node: StartNode, clust
         remove_database(third)
         names.add(f"meanwhile-{len(names)}")
         write_token(first, f"meanwhile-{len(names) - 1}")
-        third = start_node("n3", again=True, **SMALL_JOURNAL)
-        while not log_contains(third, '"event":"raft.snapshot-installed"'):  # only its own log reports this
-            assert len(names) < 1000, (third.root / "log").read_text()[:4000]
+        # With a small journal it would stop, because too many entries wait for the snapshot.
+        third = start_node("n3", again=True)
+        for _ in range(100):
             names.add(f"on-{len(names)}")
             write_token(first, f"on-{len(names) - 1}")
+        third.wait_until(partial(log_contains, third, '"event":"raft.snapshot-installed"'), "the snapshot")
         wait_until_restored(third, names)
         assert log_contains(third, '"event":"raft.database-lost"')
         assert next(member["id"] for member in membership(third)["members"] if member["here"]) == member_id

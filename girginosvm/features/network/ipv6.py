@@ -79,11 +79,11 @@ def _requested_number(tx: Tx, row: Row, net: ipaddress.IPv6Network, requested: s
 
 def _lowest_free_number(tx: Tx, row: Row, net: ipaddress.IPv6Network) -> int:
     def count_leases(first: int, last: int) -> LeaseCount:
-        (leases,) = tx.all(
+        leases = tx.one(
             "SELECT count(*) AS count, max(number) AS top FROM lease6 WHERE network = ? AND number BETWEEN ? AND ?",
             (row["id"], first, last),
         )
-        return LeaseCount(**leases)
+        return LeaseCount(**leases) if leases else LeaseCount(0, None)
 
     first, last = 1 if _bits(row) else _FIRST_ADDRESS, min((net.num_addresses >> _bits(row)) - 1, _MAX_NUMBER)
     while first <= last and (number := lowest_free(first, last, count_leases)) is not None:

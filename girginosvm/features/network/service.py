@@ -102,12 +102,19 @@ def nodes_without(db: Reader | Tx, networks: Iterable[str]) -> dict[str, tuple[s
     return {node: ("network-unavailable", reason) for node, reason in reasons.items()}
 
 
+def delete_networks_of(tx: Tx, node: str) -> None:
+    """Delete the networks that only a removed node had. If it joins again, it brings them along under its new id."""
+    if tx.level > 1:
+        tx.execute("DELETE FROM network WHERE node = ? AND id NOT IN (SELECT network FROM vm_nic)", (node,))
+
+
 def network_problems(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:
     """The networks that a node cannot set up, by name, with the reason."""
     if reader.level < PROBLEM_REPORTS_LEVEL:
         return ()
     rows = reader.all(
-        "SELECT name, problem FROM network_problem JOIN network ON network.id = network WHERE node = ? ORDER BY name",
+        "SELECT name, problem FROM network_problem p JOIN network ON network.id = network "
+        "WHERE p.node = ? ORDER BY name",
         (node,),
     )
     return tuple((row["name"], row["problem"]) for row in rows)

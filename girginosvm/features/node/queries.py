@@ -94,8 +94,10 @@ def _json_list(texts: frozenset[str]) -> str:
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Find a node by id or name, which may be followed by a domain: ``node-b.local``."""
+    """Find a node by id or name, which may be followed by a domain: ``node-b.local``. A node that is joining has
+    not reported itself yet, and is found by its id only."""
     row = reader.one("SELECT id FROM node WHERE id = ? OR name = ?", (text, text.partition(".")[0]))
+    row = row or reader.one("SELECT id FROM member WHERE id = ? AND witness = 0", (text,))
     return row["id"] if row else None
 
 

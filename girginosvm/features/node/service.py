@@ -227,6 +227,7 @@ def delete_node(tx: Tx, node: str) -> None:
             tx.execute(f"DELETE FROM {table} WHERE vm = ?", (vm["id"],))
         tx.execute("DELETE FROM vm WHERE id = ?", (vm["id"],))
         delete_report_numbers(tx, f"vm {vm['id']}")
+    networks.delete_networks_of(tx, node)
     for table in tx.node_tables:
         # Below the feature level of its migration the table does not exist yet.
         if tx.one("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ?", (table,)):

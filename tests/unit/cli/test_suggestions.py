@@ -62,6 +62,7 @@ def test_option_of_another_tool_gets_hint(line: str, hint: str) -> None:
         ("vm crate --name", "vm create"),
         ("imagee", "image list"),
         ("vm mgrte", "vm migrate"),
+        ("network edit lan", "net pool set"),
         ("vm sat", ""),
         ("nothing like it", ""),
         ("membership x", ""),
@@ -80,9 +81,8 @@ def test_command_of_another_tool_gets_suggestion(words: str, suggestion: str) ->
         ("vm snapshot create web01", "snapshots and backups", "inside the guest"),
         ("vm console web01", "a console with input", "girginosvm vm serial VM --follow"),
         ("vm clone web01 web02", "copying a VM", "vm create NAME"),
-        ("network edit lan", "changing a network", "net pool add"),
         ("update check", "release 1 has no 'update check'", "girginosvm --help"),
-        ("ipam repair", "release 1 has no 'ipam repair'", "girginosvm --help"),
+        ("quota set", "release 1 has no 'quota set'", "girginosvm --help"),
     ],
 )
 def test_what_is_not_possible_yet_is_said(words: str, reason: str, hint: str) -> None:

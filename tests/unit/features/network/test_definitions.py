@@ -4,10 +4,12 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.network.commands import AddNetwork, ImportNetworks, ReportNetwork
 from girginosvm.features.network.definition import define_network
 from girginosvm.features.network.handlers import parse_networks
 from girginosvm.features.network.vpc import CreateVpc
+from tests.support.member_records import FIRST, SECOND, add_member
 from tests.support.node_records import add_node, create_cluster, create_vm
 
 POOLS = """
@@ -82,3 +84,13 @@ def test_vpc_takes_only_vms_of_its_project_and_each_ipv6_address_once(engine):
     create_vm(engine, "a", network=vpc, project="acme", address6="FD00::FFFF:0:0:1")
     with pytest.raises(Problem, match="belongs to VM a"):
         create_vm(engine, "b", network=vpc, project="acme", address6="fd00:0:0:0:ffff::1")
+
+
+def test_network_of_one_node_is_deleted_with_that_node(engine):
+    create_cluster(engine, SECOND)
+    create_vm(engine, "a", network=engine.run(AddNetwork(name="own", bridge="br0", node=SECOND))["network"])
+    engine.run(AddNetwork(name="shared", bridge="br1"))
+    add_member(engine, FIRST, "first")
+    add_member(engine, SECOND, "second")
+    engine.run(RemoveMember(member=SECOND, lost=True))
+    assert [row["name"] for row in engine.rows("SELECT name FROM network WHERE bridge IN ('br0', 'br1')")] == ["shared"]

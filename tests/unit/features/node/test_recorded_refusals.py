@@ -9,13 +9,16 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import WrongNode
+from girginosvm.features.arpguard.commands import ReportViolations
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
+from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
+from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
@@ -50,6 +53,9 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ImportDisk": lambda: ImportDisk(node=NODE, path="/p/d", pool="", size_bytes=1, image="", vm_name="v", at_ms=1),
     "ReportDisk": lambda: ReportDisk(disk="d", node=NODE),
     "ReportNetwork": lambda: ReportNetwork(network="n", node=NODE),
+    "ReportFirewalls": lambda: ReportFirewalls(node=NODE, firewalls=()),
+    "ReportViolations": lambda: ReportViolations(node=NODE, violations=()),
+    "ReportAnnouncement": lambda: ReportAnnouncement(vm="v", node=NODE, requested=1),
     "ReportImage": lambda: ReportImage(image="i", node=NODE, state="ready"),
     "RecordImage": lambda: RecordImage(
         name="x", node=NODE, source="upload", sha256="0" * 64, size_bytes=1, virtual_bytes=1, format="qcow2"

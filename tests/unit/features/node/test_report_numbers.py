@@ -10,9 +10,12 @@ import pytest
 from girginosvm.core.action import Command
 from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.network_types import PinViolation
 from girginosvm.core.units import GIB
 from girginosvm.daemon.agent.reporter import Reporter
+from girginosvm.features.arpguard.commands import PinGateway, ReportViolations
 from girginosvm.features.center.commands import ReportCenter
+from girginosvm.features.firewall.commands import FirewallReport, ReportFirewalls, SetPreset
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.network.commands import ReportNetwork
@@ -31,6 +34,7 @@ UNNUMBERED = {
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it
+    "ReportAnnouncement",  # names the request that it answers
     "ReportTargetReady",
     "ReportLeftover",
     "ReportChallengePort",
@@ -121,6 +125,21 @@ def report_replica(engine: Engine, vm: str, value: int, number: int) -> Command:
     return ReportReplica(vm=vm, node=NODE, synced_percent=value, sequence=number, **state)
 
 
+def report_firewall(engine: Engine, vm: str, value: int, number: int) -> Command:
+    engine.run(SetPreset(vm=vm, name="web"))
+    return ReportFirewalls(node=NODE, firewalls=(FirewallReport(vm, value),), sequence=number)
+
+
+def report_violation(engine: Engine, vm: str, value: int, number: int) -> Command:
+    network = engine.rows("SELECT id FROM network")[0]["id"]
+    if not engine.rows("SELECT 1 FROM pin"):
+        engine.run(PinGateway(bridge=network, ip="192.168.196.1", macs=("02:00:00:00:00:01",)))
+    violation = PinViolation(engine.rows("SELECT id FROM pin")[0]["id"], str(value), "02:00:00:00:00:02")
+    return ReportViolations(node=NODE, violations=(violation,), sequence=number)
+
+
+SUBJECTS["ReportFirewalls"] = (report_firewall, "SELECT revision AS value FROM firewall_found")
+SUBJECTS["ReportViolations"] = (report_violation, "SELECT CAST(port AS INTEGER) AS value FROM pin_violation")
 SUBJECTS["ReportReplica"] = (report_replica, "SELECT synced_percent AS value FROM replica_found")
 
 

@@ -1,0 +1,55 @@
+"""Several hosts fail together. Their standby node takes over what fits, and not faster than the rate limit."""
+
+import pytest
+
+from girginosvm.features.ha.commands import CreateReplicas
+from girginosvm.features.ha.facts import vms_of_unreachable_nodes
+from girginosvm.features.ha.failover import DecideFailover
+from girginosvm.features.ha.policy import Policy
+from girginosvm.features.ha.policy_commands import ReportHaSettings, SetPriority
+from girginosvm.features.migration.reports import CompleteMigration
+from girginosvm.features.node.commands import ReportReachability
+from girginosvm.features.replica.protection import ReportProtected
+from girginosvm.features.vm.reports import ReportVm
+from tests.support.node_records import create_cluster, create_vm
+
+RACK, STANDBY = ("r1", "r2", "r3"), "n1"
+
+
+def fail_rack(engine, *, memory_mb, max_nodes_per_min=10):
+    """Three of ten nodes fail. Each has a protected VM of its own name, and the last one has the highest priority."""
+    create_cluster(engine, *RACK, *(f"other{number}" for number in range(6)))
+    engine.run(ReportHaSettings(node=STANDBY, policy=Policy(armed=True, max_nodes_per_min=max_nodes_per_min)))
+    for priority, node in enumerate(RACK):
+        vm = create_vm(engine, node, node=node, memory_mb=memory_mb)["vm"]
+        engine.run(ReportVm(vm=vm, node=node, state="running", observed_generation=1), node=node)
+        engine.run(CreateReplicas(vm=vm, target=STANDBY, secret="sealed:1:x"))
+        generation = engine.rows("SELECT generation FROM vm WHERE id = ?", vm)[0]["generation"]
+        engine.run(CompleteMigration(vm=vm, node=node, generation=generation), node=node)
+        (row,) = engine.rows("SELECT epoch FROM replica_set WHERE vm = ?", vm)
+        engine.run(ReportProtected(vm=vm, node=node, **row), node=node)
+        engine.run(SetPriority(vm=vm, priority=priority))
+        engine.run(ReportReachability(node=node, away=True))
+
+
+def decide_after(engine, seconds):
+    """The standby node asks for each VM. Returns the reason of each decision, by VM."""
+    engine.ahead_ms += seconds * 1000
+    for row in vms_of_unreachable_nodes(engine.reader, STANDBY):
+        facts = {"epoch": row["epoch"], "disk": "up-to-date", "connected": False, "lease_left_ms": 0}
+        engine.run(DecideFailover(vm=row["id"], node=STANDBY, **facts))
+    rows = engine.rows("SELECT name, reason ->> 'code' AS code FROM ha_decision ORDER BY number")
+    return {row["name"]: row["code"].removeprefix("ha.") for row in rows}
+
+
+@pytest.mark.parametrize(("memory_mb", "started"), [(5120, "r1 r2 r3"), (6144, "r2 r3"), (9216, "r3")])
+def test_vms_with_highest_priority_start_without_overcommitting_memory(engine, memory_mb, started):
+    fail_rack(engine, memory_mb=memory_mb)
+    assert decide_after(engine, 20) == {name: "failover" if name in started else "memory" for name in RACK}
+
+
+def test_node_beyond_rate_limit_waits_for_a_minute(engine):
+    fail_rack(engine, memory_mb=1024, max_nodes_per_min=2)
+    assert decide_after(engine, 20) == {"r3": "failover", "r2": "failover", "r1": "rate"}
+    assert decide_after(engine, 55)["r1"] == "rate"
+    assert decide_after(engine, 6)["r1"] == "failover"

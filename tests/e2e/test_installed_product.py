@@ -24,7 +24,7 @@ UNITS = ("girginosvm-raft", "girginosvm")
 MAX_EXPOSURE = {
     "girginosvm-raft": 2.6,
     "girginosvm-guard": 2.6,
-    "girginosvm": 3.7,
+    "girginosvm": 3.9,  # 0.2 of it for the raw sockets that announce addresses
 }  # of systemd-analyze security, from 0 to 10
 
 

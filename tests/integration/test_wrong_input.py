@@ -146,7 +146,8 @@ def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
         if action.permission.startswith("self."):  # neither root nor a token has sessions
             continue
         path = re.sub(r"\{\w+\}", "ghost", action.path)
-        status, problem, _ = server.request("socket", action.method, path)
+        query = "?remote=192.0.2.1" if path.endswith("/firewall/test") else ""
+        status, problem, _ = server.request("socket", action.method, path + query)
         assert (status, problem["family"]) == (404, "Missing"), path
 
 

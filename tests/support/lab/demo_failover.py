@@ -19,6 +19,7 @@ def main() -> int:
         old, standby = vm.node, vm.standby
         version = old.kernel.run("cat", "/sys/module/drbd/version").stdout.strip()
         print(f"The VM is protected: by DRBD {version} with fencing, the Raft log, and a lease of its interface.")
+        print("This is the same protection as on AlmaLinux with DRBD 9. It uses no watchdog and no DRBD quorum.")
         last = int(old.host.fetch_page(ADDRESS, "/last"))
         old.power_off()
         print(f"h1 is switched off. The last record that http://{ADDRESS}/ has shown: {last}.")

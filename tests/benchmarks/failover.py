@@ -32,7 +32,10 @@ def measure() -> None:
 def _fail_over(vm: CountingVm) -> dict[str, float]:
     old, standby, switch = vm.node, vm.standby, vm.cluster.switch
     old.isolate()
+    # The old guest waits for its disk in a loop. On real hosts that takes no processor from the new one.
+    old.host.run("kill", "-STOP", *old.qemu_pids())
     decision = vm.wait_for_failover(standby)
+    old.host.run("kill", "-CONT", *old.qemu_pids())
     if vm.wait_for_write(standby)[0] <= vm.counts(old)[-1]:
         raise RuntimeError("the VM has lost a write")
     switch.restore_links()

@@ -151,10 +151,11 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return _plan_deletion(desired, observed)
     if desired.adopted:
         return _plan_adopted(desired, observed)
-    pending = _pending_image(desired, observed) or _pending_replica(desired, observed)
-    if pending:
+    if pending := _pending_image(desired, observed):
         return (Wait(pending),)
     steps = _plan_files(desired, observed)
+    if pending := _pending_replica(desired, observed):  # what needs no disk is done meanwhile, for a faster failover
+        return (*steps, *(() if _has_guest(domain) else _plan_definition(desired, domain)), Wait(pending))
     if desired.power == "off":
         return (*steps, *_plan_stopped(desired, observed))
     return (*steps, *_plan_running(desired, observed))

@@ -134,6 +134,10 @@ class VmReconciler:
         domains = {domain.id: domain for domain in await host.domains.observe()}
         volumes: set[str] = set()
         replicated = {vm.id: [disk.path for disk in vm.disks if disk.is_replicated] for vm in vms}
+        for domain in domains.values():  # DRBD lets only the primary open a disk, so it need not be asked
+            paths = replicated.get(domain.id, ())
+            if domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
+                volumes.update(replicated.pop(domain.id, ()))
         if any(replicated.values()):
             with contextlib.suppress(HostError):  # VMs wait for their disks, and their reconciler reports the reason
                 writable = {replica.vm for replica in await host.replicas.observe() if replica.primary}

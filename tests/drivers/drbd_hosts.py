@@ -98,8 +98,8 @@ class DrbdReplicaHosts(ReplicaHosts):
         self._switch.restore_replication("h2")
 
     def slow_sync(self, spec: ReplicaSpec, *, slow: bool) -> None:
-        """Write data that a resync has to copy, and limit its rate. The first host gets the limit when it connects."""
-        for host in (self.second,) if slow else (self.first, self.second):
+        """Write data that a resync has to copy, and limit its rate. In DRBD 9 each host has its own limit."""
+        for host in (self.first, self.second):
             command = "peer-device-options" if os.environ.get("DRBDLAB_MODULES") else "disk-options"
             rate = f"--c-max-rate={'250k' if slow else '100M'}"
             host.machine.run("drbdadm", "-c", f"/run/girginosvm/drbd/{spec.vm}.conf", command, rate, spec.vm)

@@ -128,13 +128,15 @@ async def test_last_write_survives_power_loss_and_host_catches_up(hosts: Replica
         await other.write(second, "written alone")
         alone = await other.wait_for(vm, lambda replica: replica.peers[0].out_of_sync_bytes > 0, "bytes to send")
         assert (alone.disk, alone.peers[0].disk) == ("up-to-date", "unknown")
-        hosts.slow_sync(second, slow=True)
         await one.start()
         assert await one.observe(vm) is None
+        hosts.cut(first)
         await one.replicas.ensure(first)
-        # DRBD 9 changes the state of the disk a moment before it knows what is missing.
-        syncing = await one.wait_for(vm, lambda replica: replica.peers[0].synced_percent < 100, "the resync")
-        assert (syncing.disk, syncing.peers[0].out_of_sync_bytes > 0) == ("inconsistent", True)
+        hosts.slow_sync(second, slow=True)
+        hosts.restore(first)
+        syncing = await one.wait_for(vm, lambda replica: replica.disk == "inconsistent", "the resync")
+        assert syncing.peers[0].synced_percent < 100
+        assert syncing.peers[0].out_of_sync_bytes > 0
         hosts.slow_sync(second, slow=False)
         await one.wait_for(vm, are_equal, "the end of the resync")
         await other.replicas.demote(vm)

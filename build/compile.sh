@@ -75,6 +75,7 @@ fi
 touch "$built"
 [ "${1:-}" != cache ] || exit 0
 
+[ -d assets/web/vendor ] || { say "the libraries of the panel are missing; make setup installs them"; exit 1; }
 tree=$out/girginosvm.dist
 rm -rf "$tree"
 mkdir -p "$out"

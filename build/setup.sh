@@ -11,7 +11,8 @@ stamp=.cache/setup.stamp
 say() { echo "setup: $*" >&2; }
 
 # What the stamp stands for: change one of these and everything below runs again.
-want=$(cat build/setup.sh requirements/dev.txt /etc/os-release $(ls package-lock.json tests/panel/package-lock.json assets/web/package-lock.json 2>/dev/null) |
+want=$(cat build/setup.sh build/web/copy_libraries.sh requirements/dev.txt /etc/os-release \
+    build/web/package-lock.json tests/panel/package-lock.json |
     sha256sum | cut -d' ' -f1)
 ready() {
     [ "$(cat "$stamp" 2>/dev/null)" = "$want" ] && [ -x "$venv/bin/pytest" ] || return 1
@@ -20,9 +21,7 @@ ready() {
         drbdadm lvm thin_check; do
         command -v "$name" >/dev/null || return 1
     done
-    for folder in . assets/web tests/panel; do
-        [ ! -f "$folder/package-lock.json" ] || [ -d "$folder/node_modules" ] || return 1
-    done
+    [ -d tests/panel/node_modules ] && [ -d assets/web/vendor ]
 }
 if ready; then exit 0; fi
 [ "$(id -u)" = 0 ] || { say "needs root to install packages; run it once as root"; exit 1; }
@@ -103,10 +102,10 @@ if [ "$venv" = .venv ]; then
     fi
 fi
 
-for folder in . assets/web tests/panel; do
-    [ -f "$folder/package-lock.json" ] || continue
+for folder in build/web tests/panel; do
     say "npm modules of $folder"
     (cd "$folder" && npm ci --silent --no-audit --no-fund --ignore-scripts)
 done
+build/web/copy_libraries.sh
 
 echo "$want" >"$stamp"

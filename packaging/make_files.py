@@ -174,6 +174,11 @@ def write_licenses(folder: Path, tree: Path, packages: Path) -> None:
         for file in files:
             inner = re.sub(r"^[^/]*\.dist-info/(licenses/)?", "", str(file)).replace("/", "-")
             shutil.copy(Path(str(distribution.locate_file(file))), folder / f"{name}-{inner}")
+    panel_licenses = sorted((REPO / "assets/web/vendor/licenses").glob("*.txt"))
+    if not panel_licenses:
+        raise SystemExit("the libraries of the panel are missing; make setup installs them")
+    for path in panel_licenses:
+        shutil.copy(path, folder)
     for library in sorted(tree.glob("*.so.*")):  # of the system on which it was compiled
         owner = subprocess.run(["dpkg", "-S", f"*/{library.name}"], capture_output=True, text=True, check=True).stdout
         package = owner.split(":")[0]

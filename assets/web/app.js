@@ -11,7 +11,7 @@ import { updateStatusBanner } from "./components/status_banner.js";
 import { showCrumbs, topBar, updateClusterStatus } from "./components/top_bar.js";
 import { updateWriteButtons } from "./components/write_buttons.js";
 import { currentUser, refreshRole } from "./http.js";
-import { language, setLanguage, t } from "./i18n.js";
+import { t } from "./i18n.js";
 import { handleKey, showKeyboardHelp } from "./keyboard.js";
 import { addressHistoryPage } from "./pages/address_history.js";
 import { clusterPage } from "./pages/cluster.js";
@@ -171,7 +171,6 @@ function rebuild() {
 }
 
 applyStoredTheme();
-setLanguage(language());
 loadIcons();
 addEventListener("hashchange", showPage);
 addEventListener("crumbs", () => frame && page && showPlace(pageName));

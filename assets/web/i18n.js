@@ -1,13 +1,16 @@
 // Texts, numbers and times in the user's language.
-import en from "./i18n/en.js";
-import tr from "./i18n/tr.js";
-import trMessages from "./i18n/tr_messages.js";
-import trProblems from "./i18n/tr_problems.js";
 
-// The server's messages are English already.
-const CATALOGUES = { en, tr: { ...tr, ...trMessages, ...trProblems } };
+// Only the catalogues of the language in use are loaded. The server's messages are English already.
+const CATALOGUES = { en: ["en"], tr: ["tr", "tr_messages", "tr_problems"] };
 const STORAGE_KEY = "girginosvm.language";
 let current = readLanguage();
+let catalogue = await loadCatalogue(current);
+document.documentElement.lang = current;
+
+async function loadCatalogue(name) {
+  const modules = await Promise.all(CATALOGUES[name].map((file) => import(`./i18n/${file}.js`)));
+  return Object.assign({}, ...modules.map((module) => module.default));
+}
 
 function readLanguage() {
   let saved = null;
@@ -24,8 +27,9 @@ function readLanguage() {
 export const language = () => current;
 
 /** Use another language; the caller draws the page again. */
-export function setLanguage(name) {
-  current = name in CATALOGUES ? name : "en";
+export async function setLanguage(name) {
+  catalogue = await loadCatalogue(name);
+  current = name;
   document.documentElement.lang = current;
   try {
     localStorage.setItem(STORAGE_KEY, current);
@@ -36,13 +40,13 @@ export function setLanguage(name) {
 
 /** The text for `key`, with `{name}` replaced by `values.name`. A missing key is shown as it is. */
 export function t(key, values = {}) {
-  const text = CATALOGUES[current][key] ?? en[key] ?? key;
+  const text = catalogue[key] ?? key;
   return text.replace(/\{(\w+)\}/g, (placeholder, name) => (name in values ? String(values[name]) : placeholder));
 }
 
 /** The text for `key`, or null: for keys from the server that this page may not know. */
 export function findText(key) {
-  return CATALOGUES[current][key] ?? en[key] ?? null;
+  return catalogue[key] ?? null;
 }
 
 /** The text for a code and its values; null if this page does not know the code. Then the English text is shown. */

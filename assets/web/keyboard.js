@@ -18,6 +18,7 @@ export function showKeyboardHelp(page) {
     ["j", "keys.down"],
     ["k", "keys.up"],
     ["Enter", "keys.open"],
+    [t("keys.space"), "keys.select"],
     ["Esc", "keys.close"],
     ["Ctrl K", "keys.palette"],
     ...(page?.create ? [["c", "keys.create"]] : []),

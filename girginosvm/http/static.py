@@ -19,7 +19,15 @@ from girginosvm.http.routes import client_has
 
 CSP: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; "
-    "connect-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "connect-src 'self'; manifest-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; "
+    "frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+)
+# xterm.js needs inline styles, so consoles have a page of their own, which the panel shows in a frame. Browsers ignore
+# X-Frame-Options if there is frame-ancestors.
+_CONSOLE_PAGE: Final = "/console.html"
+_CONSOLE_CSP: Final = (
+    "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; "
+    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'; "
     "require-trusted-types-for 'script'; trusted-types 'none'"
 )
 SECURITY_HEADERS: Final = {
@@ -103,6 +111,7 @@ def serve(request: web.Request, files: dict[str, File]) -> web.Response | None:
         "ETag": file.etag,
         "Vary": "Accept, Accept-Encoding",
         "Cache-Control": "public, max-age=31536000, immutable" if file.immutable else "no-cache",
+        "Content-Security-Policy": _CONSOLE_CSP if request.path == _CONSOLE_PAGE else CSP,
     }
     if client_has(request, file.etag):
         return web.Response(status=304, headers=headers)

@@ -21,7 +21,7 @@ def catalogue(language: str) -> dict[str, str]:
 
 def scripts() -> str:
     """All scripts of the panel except the message catalogues."""
-    files = [path for path in WEB.rglob("*.js") if path.parent.name not in ("i18n", "vendor")]
+    files = [path for path in WEB.rglob("*.js") if path.relative_to(WEB).parts[0] not in ("i18n", "vendor")]
     return "\n".join(path.read_text(encoding="utf-8") for path in files)
 
 
@@ -71,12 +71,13 @@ def test_scripts_create_no_markup_or_inline_styles(name: str) -> None:
     assert name not in code
 
 
-def test_markup_has_no_inline_code_or_external_addresses() -> None:
-    page = (WEB / "index.html").read_text(encoding="utf-8")
+@pytest.mark.parametrize("name", ["index.html", "console.html"])
+def test_markup_has_no_inline_code_or_external_addresses(name: str) -> None:
+    page = (WEB / name).read_text(encoding="utf-8")
     assert not re.search(r"<script(?![^>]*\bsrc=)|<style|\bstyle=|\bon\w+=|https?://", page)
 
 
 def test_styles_use_colours_of_design_tokens_only() -> None:
-    for name in ("base.css", "layout.css", "pages.css", "network.css"):
+    for name in ("base.css", "layout.css", "pages.css", "network.css", "vm.css", "console/console.css"):
         text = (WEB / name).read_text(encoding="utf-8")
         assert re.findall(r"#[0-9a-f]{3,8}\b|rgb\(|hsl\(", text) == [], name

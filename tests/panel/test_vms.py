@@ -305,12 +305,15 @@ def test_palette_finds_all_named_objects_and_single_actions(open_page: Any) -> N
     expect(page.locator(".no-results")).to_be_visible()
 
 
-def test_scripts_and_styles_stay_below_size_limit() -> None:
+@pytest.mark.parametrize("other_language", ["en", "tr"])
+def test_scripts_and_styles_stay_below_size_limit(other_language: str) -> None:
+    """A browser loads one language, and the libraries only for consoles and graphs."""
     import gzip
 
     web = HERE.parents[1] / "assets" / "web"
+    files = {*web.rglob("*.*")} - {*web.glob("vendor/**/*"), *web.glob(f"i18n/{other_language}*")}
     sizes = {
-        suffix: sum(len(gzip.compress(path.read_bytes(), 6)) for path in web.rglob(f"*.{suffix}"))
+        suffix: sum(len(gzip.compress(path.read_bytes(), 6)) for path in files if path.suffix == f".{suffix}")
         for suffix in ("js", "css")
     }
     assert sizes["js"] <= 250_000

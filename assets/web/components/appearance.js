@@ -1,6 +1,7 @@
 // Language and colour theme, and the buttons that switch them.
 import { language, setLanguage, t } from "../i18n.js";
 import { h, icon } from "./dom.js";
+import { toast } from "./toast.js";
 
 const STORAGE_KEY = "girginosvm.theme";
 
@@ -27,10 +28,11 @@ export function switchTheme() {
 }
 
 /** Switch between English and Turkish; the event makes the page draw itself again. */
-export function switchLanguage() {
-  setLanguage(language() === "en" ? "tr" : "en");
-  dispatchEvent(new Event("language"));
-}
+export const switchLanguage = () =>
+  setLanguage(language() === "en" ? "tr" : "en").then(
+    () => dispatchEvent(new Event("language")),
+    () => toast(t("problem.offline"), "fault"),
+  );
 
 /** The buttons for language and theme. */
 export function languageAndTheme() {

@@ -13,6 +13,18 @@ const MAX_LINE_LENGTH = 72;
 const isSecret = (schema) =>
   schema?.writeOnly && (schema.maxLength < 1000 || schema["x-file"] === "private-key");
 
+/** The values of a request as they may be shown. */
+export const withoutSecrets = (values, schemas) =>
+  Object.fromEntries(Object.entries(values).map(([name, value]) => [name, isSecret(schemas[name]) ? "…" : value]));
+
+/** The command line of an action as text. Only the first field of its path is a positional argument. */
+export function commandText({ cli, positionals, path_fields: pathFields }, values, schemas) {
+  const operation = { cli, positionals: positionals.filter((name) => pathFields.indexOf(name) < 1) };
+  return commandLine(operation, values, schemas)
+    .map((part) => part.textContent ?? part)
+    .join("");
+}
+
 /** The folded section of a dialog, for an action without a form: `line`, `method`, `path`, `body`. */
 export function equivalentsOf({ line, method, path, body = null }) {
   const pre = (text, label) => h("pre", { tabindex: "0", role: "region", "aria-label": label }, text);
@@ -52,8 +64,8 @@ export function equivalents(operation) {
           h("span", { class: "o" }, "\nContent-Type: "),
           `application/octet-stream\n\n< ${operation.file() || "FILE"}`,
         );
-      const body = Object.entries(values).map(
-        ([name, value]) => `  "${name}": ${JSON.stringify(isSecret(schemas[name]) ? "…" : value)}`,
+      const body = Object.entries(withoutSecrets(values, schemas)).map(
+        ([name, value]) => `  "${name}": ${JSON.stringify(value)}`,
       );
       call.replaceChildren(...request, `\n\n{\n${body.join(",\n")}\n}`);
     },
@@ -108,6 +120,8 @@ function commandLine({ cli, positionals = [], file }, values, schemas) {
 
 function flags(name, value, schema) {
   const flag = `--${schema?.["x-flag"] ?? name.replaceAll("_", "-")}`;
+  // An emptied field replaces a value.
+  if (value?.length === 0 && schema?.default?.length > 0 && schema.isCurrent) return [[flag, "''"]];
   if (Array.isArray(value)) return value.map((item) => [flag, quote(item)]);
   if (typeof value === "boolean") return [[value ? flag : flag.replace("--", "--no-"), ""]];
   if (schema?.["x-file"] && String(value).length > 40) return [[flag, "FILE"]];

@@ -48,7 +48,7 @@ export function detailHeading(visit, back, title) {
 }
 
 /** Replace the children. If a button or link among them has the focus, its new copy gets it. */
-function replaceKeepingFocus(parent, children) {
+export function replaceKeepingFocus(parent, children) {
   const focused = parent.contains(document.activeElement) && document.activeElement;
   parent.replaceChildren(...children);
   if (!focused) return;

@@ -43,7 +43,9 @@ export function errorBox() {
 /**
  * Ask for confirmation, then run `action(form)`. If it throws a Problem, the dialog shows it and stays open. `name`:
  * text that has to be typed first; `nameLabel(name)`: what typing it means. `equivalent`: {line, method, path, body}, the action as a command line and as a
- * REST call, or a function that returns it for the form's values.
+ * REST call, or a function that returns it for the form's values. `showFaults(list)`: shows the faults of a Problem at
+ * their fields, and returns whether there were any. `isReady()`: whether there is something to send. `afterwards()` is
+ * called when the action has succeeded and the dialog is gone.
  */
 export function confirm({
   title,
@@ -54,14 +56,15 @@ export function confirm({
   name = "",
   nameLabel = (name) => t("destroy.type", { name }),
   equivalent = null,
+  wide = "",
+  showFaults = () => false,
+  isReady = () => true,
+  afterwards = () => {},
 }) {
   const error = errorBox();
+  let isSending = false;
   const submitButton = writeButton(
-    h(
-      "button",
-      { type: "submit", class: danger ? "btn danger solid" : "btn primary", disabled: Boolean(name) },
-      button,
-    ),
+    h("button", { type: "submit", class: danger ? "btn danger solid" : "btn primary" }, button),
   );
   const cancelButton = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("cancel"));
   const nameInput =
@@ -71,9 +74,6 @@ export function confirm({
       id: "typed-name",
       autocomplete: "off",
       spellcheck: "false",
-      oninput: () => {
-        submitButton.disabled = nameInput.value !== name;
-      },
     });
   const label =
     name &&
@@ -91,8 +91,13 @@ export function confirm({
   if (typeof equivalent === "function") form.addEventListener("input", updateEquivalent);
   form.id = "dialog-form";
   submitButton.setAttribute("form", "dialog-form");
-  const box = dialog(title, form, [cancelButton, submitButton], { alert: true });
+  const box = dialog(title, form, [cancelButton, submitButton], { alert: true, wide });
+  form.addEventListener("input", updateButton);
+  updateButton();
   (nameInput || submitButton).focus();
+  function updateButton() {
+    submitButton.disabled = isSending || !isReady() || (Boolean(name) && nameInput.value !== name);
+  }
   function updateEquivalent() {
     const details = drawEquivalent(new FormData(form));
     details.open = form.lastChild.open;
@@ -101,13 +106,18 @@ export function confirm({
   async function submit(event) {
     event.preventDefault();
     if (submitButton.disabled || submitButton.ariaDisabled === "true") return;
-    submitButton.disabled = true;
+    isSending = true;
+    updateButton();
     try {
       await action(new FormData(form));
+      box.addEventListener("close", afterwards);
       box.close();
     } catch (problem) {
-      error.show(problem);
-      submitButton.disabled = false;
+      if (showFaults(problem.faults ?? [])) error.clear();
+      else error.show(problem);
+      box.scrollTo(0, 0);
+      isSending = false;
+      updateButton();
     }
   }
 }

@@ -36,6 +36,7 @@ function groupFields(properties, groups) {
  * `consequences`: notes by field name: (value, all values) -> text; `placeholders`: likewise, for empty fields.
  * `preset`: initial values by field name; `without`: fields to leave out. `onChange(values)` is called after each
  * change. `overrides`: replaced parts of the schema, by field name. `folded`: groups under "More options".
+ * An override can also have `choices`: [[value, text]] for a select, and `rows` for a text area.
  * Returns {element, values(), showErrors(list), focus(), …}.
  */
 export function form(
@@ -92,7 +93,9 @@ export function form(
     const hint = h("p", { class: "description", id: `s-${name}` });
     control.input.setAttribute("aria-describedby", `s-${name} e-${name}`);
     fields.set(name, { ...control, error, say: hint, schema: property });
-    const label = control.tick ? h("span", { class: "label" }) : h("label", { for: `f-${name}` }, labelOf(name));
+    const label = control.tick
+      ? h("span", { class: "label" })
+      : h("label", { for: `f-${name}` }, labelOf(name, property));
     return h("div", { class: "row" }, label, h("div", {}, control.element, error), hint);
   }
 
@@ -178,7 +181,7 @@ export function form(
           field.input.focus();
         },
       },
-      labelOf(name),
+      labelOf(name, field.schema),
     );
   }
 
@@ -237,7 +240,7 @@ function checkValue(name, schema, value) {
 }
 
 /** The label of a field. */
-const labelOf = (name) => findText(`field.${name}`) ?? name.replaceAll("_", " ");
+const labelOf = (name, schema) => findText(`field.${schema["x-form"]?.label ?? name}`) ?? name.replaceAll("_", " ");
 
 function hintOf(name, schema) {
   const text = findText(`hint.${schema["x-form"]?.hint ?? name}`) ?? schema.description ?? "";
@@ -249,6 +252,7 @@ function hintOf(name, schema) {
 
 function controlOf(name, schema, required, update) {
   const attributes = { id: `f-${name}`, name, oninput: update, "aria-required": required ? "true" : null };
+  if (schema.choices) return selectControl(attributes, schema, schema.choices);
   if (REFERENCED_LISTS[schema["x-ref"]]) return referenceControl(attributes, schema, REFERENCED_LISTS[schema["x-ref"]]);
   if (schema.enum)
     return selectControl(
@@ -265,7 +269,7 @@ function controlOf(name, schema, required, update) {
   }
   const input =
     (schema.maxLength ?? 0) >= TEXTAREA_MIN_LENGTH
-      ? h("textarea", { ...attributes, class: "input mono", rows: 3, spellcheck: "false" })
+      ? h("textarea", { ...attributes, class: "input mono", rows: schema.rows ?? 3, spellcheck: "false" })
       : h("input", { ...attributes, class: "input", autocomplete: "off", spellcheck: "false" });
   input.value = schema.default ?? "";
   return { element: input, input, read: () => input.value };
@@ -303,7 +307,7 @@ function referenceControl(attributes, schema, kind) {
 function checkboxControl(attributes, name, schema) {
   const input = h("input", { ...attributes, type: "checkbox", checked: Boolean(schema.default) });
   return {
-    element: h("label", { class: "checkbox" }, input, h("span", {}, labelOf(name))),
+    element: h("label", { class: "checkbox" }, input, h("span", {}, labelOf(name, schema))),
     input,
     tick: true,
     read: () => input.checked,

@@ -5,6 +5,7 @@ import { currentPlace, preference, setQuery } from "../router.js";
 import { loadState, rowsOf, watch } from "../store.js";
 import { h, icon, shape } from "./dom.js";
 import { menu } from "./menu.js";
+import { rowSelection } from "./row_selection.js";
 import { table } from "./table.js";
 
 /**
@@ -13,7 +14,7 @@ import { table } from "./table.js";
  * valueText(value)}]. `footer(rows)`: texts. `create`, `secondary`: buttons {text, short, address}. `links`: [{text,
  * address, count, isCurrent}] to related lists. `subscribeTo`: [(listener) => stop], what else changes the rows.
  * `layouts`: [{id, label, icon, make}], if rows can be shown in other ways than as a table; the table is the first.
- * `header`: {element, end()}, in place of the title.
+ * `header`: {element, end()}, in place of the title. `selection`: as in `rowSelection`; only the table has it.
  */
 export function listPage({
   kind,
@@ -34,7 +35,9 @@ export function listPage({
   create: createButton,
   secondary: secondButton,
   sort,
+  selection: selectionOptions,
 }) {
+  const selection = selectionOptions && rowSelection(selectionOptions);
   const [create, secondary] = [createButton, secondButton].map((button) =>
     button && mayOpenForm(button.address) ? button : null,
   );
@@ -56,6 +59,7 @@ export function listPage({
     empty: () => (isFiltered() ? noMatches() : empty()),
     onSort: sortBy,
   };
+  const tableOptions = selection && { columns: [selection.column, ...columns], toggle: selection.toggle };
   const viewContainer = h("div", { class: "rows" });
   const switcher =
     layouts.length > 0 &&
@@ -130,6 +134,7 @@ export function listPage({
       create && h("a", { class: "btn compact primary only-narrow", href: create.address }, create.short),
     ),
     viewContainer,
+    selection?.bar,
     footerElement,
     liveCount,
   );
@@ -156,7 +161,7 @@ export function listPage({
     if (nextLayout === layout && body) return;
     layout = nextLayout;
     body?.end?.();
-    body = (nextLayout?.make ?? table)(options);
+    body = nextLayout?.make ? nextLayout.make(options) : table({ ...options, ...tableOptions });
     body.order(order);
     if (selected !== null) body.select(selected);
     viewContainer.replaceChildren(body.element);
@@ -231,6 +236,7 @@ export function listPage({
         chips.every((chip) => !chipValues[chip.id] || String(chip.value(row)) === chipValues[chip.id]) &&
         (!search || text(row).toLowerCase().includes(search)),
     );
+    selection?.show(layout?.make ? [] : rows);
     body.show(rows, changed, isFiltered());
     drawLinks();
     footerElement.replaceChildren(

@@ -20,6 +20,7 @@ const lowerCase = (word) => word.toLocaleLowerCase(language());
 // Values that have a translation.
 const VALUE_TEXTS = {
   reason: reasonText,
+  what: (word) => findText(`scheduled.${word}`)?.toLocaleLowerCase(language()) ?? word,
   role: (word) => lowerCase(findText(`role.${word}`) ?? word),
   power: (word) => lowerCase(findText(`state.${word}`) ?? word),
 };

@@ -9,7 +9,8 @@ const COLLATOR = new Intl.Collator(undefined, { numeric: true, sensitivity: "bas
 /**
  * `columns`: {key, label, class, value(row), cell(row)}; the one with `head` is the row's header. `fingerprint(row)`:
  * what a row shows besides its own fields. `open(row)`: called when a row is chosen. `sort`: {key, down};
- * `onSort(sort)`: called when the user chooses another order.
+ * `onSort(sort)`: called when the user chooses another order. `toggle(row)`: called for the space key. A column with
+ * `header` has this element in place of its label.
  */
 export function table({
   label,
@@ -17,6 +18,7 @@ export function table({
   open,
   sort = null,
   onSort = () => {},
+  toggle = null,
   empty = null,
   address = null,
   fingerprint: versionOf = null,
@@ -74,7 +76,7 @@ export function table({
     return h(
       "th",
       { role: "columnheader", scope: "col", class: column.class },
-      column.value ? button : h("span", { class: "screen-reader-only" }, column.label),
+      column.header ?? (column.value ? button : h("span", { class: "screen-reader-only" }, column.label)),
     );
   }
 
@@ -192,7 +194,7 @@ export function table({
   }
 
   function handleClick(event, row) {
-    if (event.target.closest("button") || !open || row.isRemoved) return;
+    if (event.target.closest("button, .k-select") || !open || row.isRemoved) return;
     if (event.target.closest("a") && (event.ctrlKey || event.metaKey || event.shiftKey)) return;
     if (getSelection()?.toString()) return;
     event.preventDefault();
@@ -223,6 +225,10 @@ export function table({
     if (move) {
       event.preventDefault();
       step(move);
+    }
+    if (event.key === " " && toggle && event.target === grid && orderedRows[active]) {
+      event.preventDefault();
+      toggle(orderedRows[active]);
     }
     if (event.key === "Enter" && event.target === grid && orderedRows[active]) open?.(orderedRows[active]);
   }

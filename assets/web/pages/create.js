@@ -31,6 +31,7 @@ function bestNode() {
 const FIELD_NOTES = {
   image(name) {
     const image = findByName("images", name);
+    if (image?.iso) return t("fate.iso");
     return image
       ? [
           t(image.version ? "fate.image" : "fate.image.plain", {
@@ -62,7 +63,7 @@ const FIELD_NOTES = {
   },
   disk_gb(value, values) {
     const image = findByName("images", values.image);
-    return value === 0 && image ? t("fate.disk.image", { gib: number(image.virtual_gb) }) : null;
+    return value === 0 && image && !image.iso ? t("fate.disk.image", { gib: number(image.virtual_gb) }) : null;
   },
   pool(name) {
     const pool = findByName("pools", name);
@@ -87,7 +88,12 @@ const FIELD_NOTES = {
   },
 };
 
-const PLACEHOLDERS = { disk_gb: ({ image }) => findByName("images", image)?.virtual_gb ?? "" };
+const PLACEHOLDERS = {
+  disk_gb(values) {
+    const image = findByName("images", values.image);
+    return image && !image.iso ? image.virtual_gb : "";
+  },
+};
 
 /** Offer the images of the node's mirror, until the user names another one. */
 async function offerMirrorImages(fields) {

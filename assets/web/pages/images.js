@@ -29,9 +29,9 @@ function imageDetails(image) {
       { class: "facts" },
       fact(t("col.version"), image.version),
       fact(t("col.signature"), image.signed ? t("signed") : stateMark("unsigned")),
-      fact(t("col.format"), image.format),
+      fact(t("col.format"), image.iso ? "ISO" : image.format),
       fact(t("col.size"), bytes(image.size_bytes)),
-      fact(t("fact.grows"), `${number(image.virtual_gb)} GiB`),
+      fact(t("fact.grows"), !image.iso && `${number(image.virtual_gb)} GiB`),
       fact(t("fact.firmware"), image.firmware?.toUpperCase()),
       fact(t("col.source"), image.source),
       fact("SHA-256", h("span", { class: "mono" }, image.sha256)),
@@ -82,7 +82,9 @@ export const imagesPage = (rest) =>
           class: "p2",
         }),
         column("size_bytes", "col.size", (image) => bytes(image.size_bytes), { class: "num k-b" }),
-        column("virtual_gb", "col.disk", (image) => `${number(image.virtual_gb)} GiB`, { class: "num" }),
+        column("virtual_gb", "col.disk", (image) => (image.iso ? "ISO" : `${number(image.virtual_gb)} GiB`), {
+          class: "num",
+        }),
         {
           key: "users",
           label: t("image.users"),

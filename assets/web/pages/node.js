@@ -3,6 +3,7 @@ import { centerOf, cluster, isSingleNode, memberOf, unreachableSince, watchClust
 import { capacity, capacityBar, vmSquares } from "../components/capacity.js";
 import { fact } from "../components/detail_panel.js";
 import { h, icon, shape } from "../components/dom.js";
+import { graphs } from "../components/graphs.js";
 import { menu } from "../components/menu.js";
 import { translatedElement } from "../components/server_messages.js";
 import { badge, legend, nodeState, stateMark, statusKind, vmMark } from "../components/status.js";
@@ -26,6 +27,7 @@ export function nodePage(name) {
   const layout = [top, h("div", { class: "two-columns" }, mainColumn, sideColumn)];
   const element = h("div", { class: "page" });
   const fingerprints = new Map();
+  let usage = null;
 
   /** Replace the content of `container` only if it differs, so that an open menu stays open. */
   function replaceContent(container, ...elements) {
@@ -52,6 +54,19 @@ export function nodePage(name) {
     replaceContent(top, heading(node, vms), stateReasons(node));
     replaceContent(mainColumn, vmsSection(node, vms), factsSection(node));
     replaceContent(sideColumn, capacitySection(node), membershipSection(node));
+    drawUsage(node);
+  }
+
+  /** The node itself has the data of the graphs. */
+  function drawUsage(node) {
+    if (isUnheard(node)) {
+      usage?.end();
+      usage?.element.remove();
+      usage = null;
+      return;
+    }
+    usage ??= graphs(`/v1/nodes/${encodeURIComponent(node.id)}`, "h2");
+    if (usage.element.parentNode !== element) element.append(usage.element);
   }
 
   const stops = [
@@ -75,6 +90,7 @@ export function nodePage(name) {
     end() {
       stops.forEach((stop) => stop());
       clearInterval(clock);
+      usage?.end();
     },
   };
 }

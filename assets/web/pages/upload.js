@@ -14,7 +14,7 @@ import { upload } from "../uploads.js";
 /** A name for the image in a file: "Rocky 10.qcow2" becomes "Rocky-10". */
 const imageName = (fileName) =>
   fileName
-    .replace(/\.(qcow2|img)$/i, "")
+    .replace(/(\.(qcow2|img|raw|vmdk|vhdx?|vdi|ova|iso))?(\.(gz|xz|bz2))?$/i, "")
     .replace(/[^A-Za-z0-9._-]+/g, "-")
     .replace(/^[._-]+|[._-]+$/g, "")
     .slice(0, 63);
@@ -48,7 +48,7 @@ function drawForm(element, { schema, method, path, cli, positionals }) {
     class: "input file",
     type: "file",
     id: "f-file",
-    accept: ".qcow2,.img",
+    accept: ".qcow2,.img,.raw,.vmdk,.vhdx,.vhd,.vdi,.ova,.iso,.gz,.xz,.bz2",
     "aria-describedby": "s-file",
     onchange: showChosenFile,
   });

@@ -1,6 +1,7 @@
 // The details of a selected VM: heading, actions and tabs.
 import { detailHeading } from "../components/detail_panel.js";
 import { h, icon } from "../components/dom.js";
+import { graphs } from "../components/graphs.js";
 import { menu } from "../components/menu.js";
 import { isStale, isWaiting, statusText, vmBadge } from "../components/status.js";
 import { writeButton } from "../components/write_buttons.js";
@@ -12,15 +13,43 @@ import { to } from "../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../store.js";
 import { serialOutput } from "./serial.js";
 import * as power from "./vm_actions.js";
+import { consoleTab } from "./vm_console.js";
 import { failoverFingerprint } from "./vm_failover.js";
 import { firewallTab } from "./vm_firewall.js";
+import { addSshKeys, editUserData, rebuildVm, setPassword } from "./vm_guest.js";
 import { replicaFingerprint } from "./vm_replicas.js";
+import { schedulesTab } from "./vm_schedules.js";
+import { changeSettings, cloneVm } from "./vm_settings.js";
+import { snapshotsTab } from "./vm_snapshots.js";
 import { disksTab, eventsTab, networkTab, summaryTab } from "./vm_tabs.js";
 
-const TABS = ["summary", "serial", "disks", "network", "firewall", "history"];
+const TABS = [
+  "summary",
+  "console",
+  "serial",
+  "graphs",
+  "disks",
+  "network",
+  "firewall",
+  "snapshots",
+  "schedules",
+  "history",
+];
+// Tabs that load their own data: (id, currentVm) -> {element, load(), end()}.
+const VIEWS = {
+  console: consoleTab,
+  serial: serialOutput,
+  graphs: (id) => graphs(power.path({ id }), "h3"),
+  snapshots: snapshotsTab,
+  schedules: schedulesTab,
+  history: eventsTab,
+};
+const CONSOLE_TABS = ["console", "serial"];
+const MANAGED_TABS = ["console", "graphs", "firewall", "snapshots", "schedules"];
+const FULL_WIDTH_TABS = ["console", "firewall"];
 // False until the nodes are loaded, so that in a cluster an open menu does not change when they arrive.
 const isOnlyNode = () => rowsOf("nodes").size === 1;
-const visibleTabs = () => TABS.filter((tab) => tab !== "serial" || isAllowed("vm.console"));
+const visibleTabs = () => TABS.filter((tab) => !CONSOLE_TABS.includes(tab) || isAllowed("vm.console"));
 
 /** `visit(id, tab)` opens another tab; `visit()` closes the panel. */
 export function vmDetail(id, visit) {
@@ -108,7 +137,7 @@ export function vmDetail(id, visit) {
     tabs.scrollLeft = tabs.querySelector("[aria-current]").offsetLeft - tabs.clientWidth / 2;
     const drawTab = { summary: summaryTab, disks: disksTab, network: networkTab }[tab];
     if (drawTab) body.replaceChildren(...drawTab(vm, details).filter(Boolean));
-    else if (tab === "firewall" && vm.ours === false)
+    else if (MANAGED_TABS.includes(tab) && vm.ours === false)
       body.replaceChildren(h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node })));
     // Before the VM was loaded, the body had other content.
     else if (view && view.element.parentNode !== body) body.replaceChildren(view.element);
@@ -132,15 +161,17 @@ export function vmDetail(id, visit) {
   }
 
   function show(name) {
+    if (name === "console" && tab === name) return; // another query in the address must not end the connection
     tab = visibleTabs().includes(name) ? name : "summary";
     view?.end?.();
-    view = tab === "serial" ? serialOutput(id) : tab === "history" ? eventsTab(id) : null;
+    view = VIEWS[tab]?.(id, () => vm) ?? null;
     if (tab === "firewall") {
       firewall ??= firewallTab(id);
       firewall.load();
       view = { element: firewall.element };
     }
-    element.classList.toggle("full-width", tab === "firewall");
+    element.classList.toggle("full-width", FULL_WIDTH_TABS.includes(tab));
+    element.dataset.fingerprint = "";
     if (view) body.replaceChildren(view.element);
     draw();
   }
@@ -242,25 +273,43 @@ function actionButtons(vm, visit) {
               disabled: !power.canStart(vm),
             }),
           ];
-  const moveItem =
-    vm.state === "running" && !isOnlyNode() && isAllowed("vm.migrate")
-      ? [{ text: t("migrate"), icon: "right", action: () => power.migrate(vm) }, null]
-      : [];
-  const hard =
-    (isOn || vm.desired === "on") && isAllowed("vm.power")
-      ? [
-          { text: t("off"), icon: "power", action: () => power.powerOff(vm) },
-          { text: t("reset"), icon: "reboot", action: () => power.reset(vm) },
-          null,
-        ]
-      : [];
-  const deleteItem = isAllowed("vm.delete")
-    ? [{ text: t("destroy"), icon: "x", danger: true, action: () => power.deleteVm(vm, visit) }]
-    : [];
+  const items = menuItems(vm, isOn, visit);
   return [
     ...buttons,
-    ...(moveItem.length + hard.length + deleteItem.length
-      ? menu(menuButton, t("more.for", { name: vm.name }), [...moveItem, ...hard, ...deleteItem])
-      : []),
+    actionButton(t("vm-set"), t("vm-set.title", { name: vm.name }), () => changeSettings(vm), {
+      permission: "vm.change",
+    }),
+    ...(items.length ? menu(menuButton, t("more.for", { name: vm.name }), items) : []),
   ];
+}
+
+/** What the state of the VM and the user's role allow, in groups. */
+function menuItems(vm, isOn, visit) {
+  const item = (key, iconName, permission, run, danger = false) =>
+    isAllowed(permission) && { text: t(key), icon: iconName, action: () => run(vm), danger };
+  const isRunning = vm.state === "running";
+  const hasPower = isOn || vm.desired === "on";
+  const groups = [
+    [
+      isRunning && !isOnlyNode() && item("migrate", "right", "vm.migrate", power.migrate),
+      item("clone", "copy", "vm.create", cloneVm),
+    ],
+    [
+      hasPower && item("off", "power", "vm.power", power.powerOff),
+      hasPower && item("reset", "reboot", "vm.power", power.reset),
+    ],
+    [
+      isRunning && item("ssh-key", "key", "vm.access", addSshKeys),
+      isRunning && item("guest-password", "key", "vm.access", setPassword),
+      item("user-data", "console", "vm.secrets", editUserData),
+    ],
+    [
+      item("rebuild", "images", "vm.rebuild", rebuildVm, true),
+      item("destroy", "x", "vm.delete", () => power.deleteVm(vm, visit), true),
+    ],
+  ];
+  return groups
+    .map((group) => group.filter(Boolean))
+    .filter((group) => group.length)
+    .flatMap((group, n) => (n ? [null, ...group] : group));
 }

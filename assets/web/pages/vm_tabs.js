@@ -7,6 +7,7 @@ import { operationLine } from "../components/operations_drawer.js";
 import { operationProgress } from "../components/progress.js";
 import { actorText, eventElement, stateReason, translatedElement } from "../components/server_messages.js";
 import { isOnUnreachableNode, isStale, isWaiting, statusKind, statusText } from "../components/status.js";
+import { statusNote } from "../components/status_note.js";
 import { time } from "../components/time.js";
 import { toast } from "../components/toast.js";
 import { writeButton } from "../components/write_buttons.js";
@@ -15,6 +16,13 @@ import { errorText, mebibytes, number, t, timeOfDay, translate } from "../i18n.j
 import { to } from "../router.js";
 import { rowsOf, stream } from "../store.js";
 import { migrationOf } from "./vm_actions.js";
+import {
+  addDiskButton,
+  addInterfaceButton,
+  diskButtons,
+  removeInterfaceButton,
+  resetNetworkButton,
+} from "./vm_devices.js";
 import { failoverSection } from "./vm_failover.js";
 import { replicaSection, takeoverLink } from "./vm_replicas.js";
 
@@ -106,6 +114,15 @@ function placementReasons({ placement }) {
   );
 }
 
+/** The limits that are set, as one text. */
+const limitsText = (limits = {}) =>
+  Object.entries(limits)
+    .filter(([, value]) => value)
+    .map(([name, value]) => t(`limit.${name}`, { n: number(value) }))
+    .join(", ");
+
+const deviceActions = (...buttons) => h("div", { class: "btns device-actions" }, buttons);
+
 /** State, facts, placement and last operations. */
 export function summaryTab(vm, details) {
   const agent = vm.state === "running" ? t(isStale(vm) ? "agent.unknown" : vm.agent ? "agent.yes" : "agent.no") : "";
@@ -119,6 +136,8 @@ export function summaryTab(vm, details) {
     fact(t("field.network"), vm.network),
     fact(t("col.image"), vm.image),
     fact(t("fact.firmware"), vm.firmware?.toUpperCase()),
+    fact(t("field.iso"), details?.iso, details?.boot === "iso" && t("iso.boots")),
+    fact(t("group.limits"), limitsText(details?.limits)),
     acceleration(vm),
     fact(t("fact.agent"), agent),
     fact(
@@ -132,6 +151,7 @@ export function summaryTab(vm, details) {
   );
   return [
     statusLine(vm),
+    details?.restart_needed && statusNote("attn", t("restart.needed"), t("restart.needed.say")),
     facts,
     failoverSection(vm),
     details?.placement?.reasons.length > 0 && placementReasons(details),
@@ -157,7 +177,7 @@ export function disksTab(vm, details) {
       h(
         "div",
         { class: "section-head" },
-        h("h3", {}, t("disk.n", { n: n + 1 })),
+        h("h3", {}, t("disk.n", { n: disk.number ?? n })),
         h("span", { class: "end" }, `${number(disk.size_gb)} GiB`),
       ),
       h(
@@ -168,10 +188,13 @@ export function disksTab(vm, details) {
         fact(t("col.pool"), disk.pool),
         fact(t("col.image"), disk.image, t(disk.full_copy ? "disk.whole" : "disk.overlay")),
       ),
+      // Replicated disks cannot be changed.
+      !rowsOf("replicas").has(vm.id) && deviceActions(diskButtons(vm, disk)),
     ),
   );
   const copies = replicaSection(vm);
-  return rowsOf("replicas").has(vm.id) ? [copies, ...disks] : [...disks, copies];
+  const add = addDiskButton(vm);
+  return rowsOf("replicas").has(vm.id) ? [copies, ...disks] : [...disks, add && h("div", {}, add), copies];
 }
 
 function announceButton(vm) {
@@ -198,7 +221,7 @@ export function networkTab(vm, details) {
           h(
             "div",
             { class: "section-head" },
-            h("h3", {}, t("nic.n", { n: n + 1 })),
+            h("h3", {}, t("nic.n", { n: nic.number ?? n })),
             h("span", { class: "end" }, nic.network),
           ),
           h(
@@ -212,10 +235,16 @@ export function networkTab(vm, details) {
             fact(t("nic.tap"), nic.tap),
             fact(t("nic.guard"), nic.address || nic.address6 ? t("nic.guarded") : ""),
           ),
+          deviceActions(removeInterfaceButton(vm, nic)),
         ),
       )
     : [h("p", { class: "muted" }, t("nic.no"))];
-  return [...interfaces, vm.state === "running" && details.nics.some((nic) => nic.network) && announceButton(vm)];
+  const buttons = [addInterfaceButton(vm), details.nics.length > 0 && resetNetworkButton(vm)].filter(Boolean);
+  return [
+    ...interfaces,
+    buttons.length > 0 && h("div", { class: "btns" }, buttons),
+    vm.state === "running" && details.nics.some((nic) => nic.network) && announceButton(vm),
+  ];
 }
 
 /** The events of a VM; `load()` updates them. */

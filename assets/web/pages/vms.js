@@ -13,6 +13,7 @@ import { mebibytes, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { watchStream } from "../store.js";
 import { vmDetail } from "./vm.js";
+import { vmSelection } from "./vm_bulk.js";
 
 /** The columns of the list. */
 const vmColumns = () => [
@@ -78,6 +79,7 @@ export function vmsPage(rest) {
     kind: "vms",
     title: t("place.machines"),
     columns: vmColumns(),
+    selection: vmSelection(),
     footer: totals,
     sort: "name",
     text: (vm) =>

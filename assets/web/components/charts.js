@@ -1,0 +1,106 @@
+// Draws metrics with uPlot. `graphs` loads this file when it has data.
+import { language, number, t } from "../i18n.js";
+import { loadLibrary } from "../libraries.js";
+import { h } from "./dom.js";
+
+const HEIGHT = 150;
+const DAY_S = 86_400;
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
+const BYTE_STEPS = Array.from({ length: 50 }, (_, n) => 2 ** n);
+
+function size(value) {
+  const power = Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  return `${number(value / 1024 ** power, 1)} ${BYTE_UNITS[power]}`;
+}
+const rate = (value) => `${size(value)}/s`;
+const percent = (value) =>
+  new Intl.NumberFormat(language(), { style: "percent", maximumFractionDigits: 1 }).format(value / 100);
+const formatTime = (seconds, parts) =>
+  new Intl.DateTimeFormat(language(), { hourCycle: "h23", ...parts }).format(seconds * 1000);
+
+// `least`: the lowest top of the axis, so that noise does not look like load.
+const CHARTS = [
+  { title: "graph.cpu", fields: ["cpu_percent"], format: percent, least: 100 },
+  { title: "graph.memory", fields: ["memory_bytes"], format: size, least: 2 ** 26, steps: BYTE_STEPS },
+  { title: "graph.disk", fields: ["read_bytes_s", "written_bytes_s"], format: rate, least: 2 ** 16, steps: BYTE_STEPS },
+  { title: "graph.network", fields: ["received_bytes_s", "sent_bytes_s"], format: rate, least: 2 ** 12, steps: BYTE_STEPS },
+];
+
+/** A canvas cannot use a token, so the browser resolves it for the present theme. */
+function colourOf(probe, token) {
+  probe.style.setProperty("color", `var(${token})`);
+  return getComputedStyle(probe).color;
+}
+
+/** The indexes of values between two gaps, which no line would show. */
+const loneValues = (plot, series) =>
+  plot.data[series].flatMap((value, n, all) => (value !== null && all[n - 1] == null && all[n + 1] == null ? n : []));
+
+function timeLabels(plot, times, axis, space, step) {
+  const parts = step >= DAY_S ? { day: "numeric", month: "short" } : { hour: "2-digit", minute: "2-digit" };
+  return times.map((seconds) => formatTime(seconds, parts));
+}
+
+function plotOptions({ fields, format, least, steps }, probe) {
+  const colour = (token) => () => colourOf(probe, token);
+  const font = `12px ${getComputedStyle(probe).fontFamily}`;
+  const axis = { font, stroke: colour("--ink-faint"), ticks: { show: false }, grid: { stroke: colour("--hair"), width: 1 } };
+  // Without the pointer, the legend has the latest value.
+  const shownAt = (plot, index) => index ?? plot.data[1].findLastIndex((value) => value !== null);
+  const legendValue = (text) => (plot, _, series, index) => {
+    const value = plot.data?.[1] && plot.data[series][shownAt(plot, index)];
+    return value === null || value === undefined ? "–" : text(value);
+  };
+  return {
+    width: 300,
+    height: HEIGHT,
+    cursor: { y: false, drag: { x: false, y: false } },
+    scales: { y: { range: (plot, min, max) => [0, max > least ? max * 1.1 : least] } },
+    axes: [
+      { ...axis, size: 28, space: 70, values: timeLabels },
+      { ...axis, size: 80, space: 24, values: (plot, values) => values.map(format), ...(steps && { incrs: steps }) },
+    ],
+    series: [
+      { label: t("graph.time"), value: legendValue((at) => formatTime(at, { dateStyle: "short", timeStyle: "short" })) },
+      ...fields.map((field, n) => ({
+        label: t(`series.${field}`),
+        stroke: colour(n ? "--ink-soft" : "--accent"),
+        dash: n ? [4, 3] : undefined,
+        width: 1.5,
+        points: { show: false, filter: loneValues, size: 4, fill: colour(n ? "--ink-soft" : "--accent") },
+        value: legendValue(format),
+      })),
+    ],
+  };
+}
+
+/** Returns a function that fills an element with the charts, and returns {show(metrics), end()}. */
+export async function loadCharts() {
+  const { default: Plot } = await loadLibrary("uPlot", "uplot/uPlot.esm.js", "uplot/uPlot.min.css");
+  return (grid) => {
+    const probe = grid.appendChild(h("span", { hidden: true }));
+    const plots = CHARTS.map((chart) => {
+      const figure = grid.appendChild(h("figure", {}, h("figcaption", {}, t(chart.title))));
+      return new Plot(plotOptions(chart, probe), [[], ...chart.fields.map(() => [])], figure);
+    });
+    const redraw = () => {
+      for (const plot of plots) plot.setSize({ width: plot.root.parentElement.clientWidth || 300, height: HEIGHT });
+    };
+    const [resizes, themes] = [new ResizeObserver(redraw), new MutationObserver(redraw)];
+    const systemTheme = matchMedia("(prefers-color-scheme: dark)");
+    resizes.observe(grid);
+    themes.observe(document.documentElement, { attributeFilter: ["data-theme"] });
+    systemTheme.addEventListener("change", redraw);
+    return {
+      show(metrics) {
+        plots.forEach((plot, n) => plot.setData([metrics.times, ...CHARTS[n].fields.map((field) => metrics[field])]));
+      },
+      end() {
+        resizes.disconnect();
+        themes.disconnect();
+        systemTheme.removeEventListener("change", redraw);
+        for (const plot of plots) plot.destroy();
+      },
+    };
+  };
+}

@@ -1,0 +1,60 @@
+// The use of CPU, memory, disks and network over an hour, a day or a month.
+import { get } from "../http.js";
+import { t } from "../i18n.js";
+import { preference } from "../router.js";
+import { errorBox } from "./dialog.js";
+import { h } from "./dom.js";
+
+const RANGES = ["hour", "day", "month"];
+const REFRESH_MS = 30_000;
+
+/** `path`: that of a VM or a node; `heading`: the tag of the title. Returns {element, end()}. */
+export function graphs(path, heading) {
+  let range = RANGES.find((name) => name === preference("range")) ?? RANGES[0];
+  let [charts, lastRequest] = [null, 0];
+  const error = errorBox();
+  const note = h("p", { class: "muted pad" }, t("loading"));
+  const grid = h("div", { class: "graphs", hidden: true });
+  const buttons = RANGES.map((name) =>
+    h("button", { type: "button", onclick: () => chooseRange(name) }, t(`range.${name}`)),
+  );
+  const switcher = h("div", { class: "switch", role: "group", "aria-label": t("graph.range") }, buttons);
+  const head = h("div", { class: "section-head" }, h(heading, {}, t("tab.graphs")), switcher);
+
+  function chooseRange(name) {
+    range = name;
+    preference("range", name);
+    load();
+  }
+
+  async function load() {
+    const request = (lastRequest += 1);
+    buttons.forEach((button, n) => button.setAttribute("aria-pressed", String(RANGES[n] === range)));
+    try {
+      const metrics = await get(`${path}/metrics?range=${range}`);
+      const hasData = metrics.memory_bytes.concat(metrics.cpu_percent).some((value) => value !== null);
+      const makeCharts = hasData && !charts && (await (await import("./charts.js")).loadCharts());
+      if (request !== lastRequest) return;
+      error.clear();
+      note.textContent = t("graph.none");
+      [note.hidden, grid.hidden] = [hasData, !hasData];
+      if (makeCharts) charts = makeCharts(grid);
+      charts?.show(metrics);
+    } catch (problem) {
+      if (request !== lastRequest) return;
+      note.hidden = grid.hidden = true;
+      error.show(problem);
+    }
+  }
+
+  const clock = setInterval(() => document.hidden || load(), REFRESH_MS);
+  load();
+  return {
+    element: h("section", { class: "section graph-section" }, head, error.box, note, grid),
+    end() {
+      lastRequest += 1;
+      clearInterval(clock);
+      charts?.end();
+    },
+  };
+}

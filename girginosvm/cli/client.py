@@ -12,7 +12,7 @@ import stat
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import IO, Any, Final
+from typing import IO, Any, Final, cast
 from urllib.parse import quote, urlencode, urlsplit
 
 from girginosvm.cli.errors import CliError, error_from_response
@@ -31,7 +31,11 @@ _EARLY_RESPONSE_TIMEOUT_S: Final = 5.0
 
 
 def open_upload(path: str) -> contextlib.AbstractContextManager[IO[bytes]]:
-    """Open the file to upload; ``-`` is standard input."""
+    """Open the file to upload; ``-`` is standard input. A URL is fetched by this process, not by the node."""
+    if path.startswith(("https://", "http://")):
+        from girginosvm.cli.download import Download  # rarely needed
+
+        return cast("Any", contextlib.closing(Download(path)))
     return contextlib.nullcontext(sys.stdin.buffer) if path == "-" else open(os.path.expanduser(path), "rb")
 
 
@@ -113,6 +117,14 @@ class Client:
             raise _connection_lost(error) from error
         finally:
             connection.close()
+
+    def endpoint(self) -> tuple[str, Any, str]:
+        """Return what a WebSocket needs: the origin, the TLS context that the agent accepts, and the Unix socket."""
+        if not self._url:
+            return "ws://localhost", None, self._socket_path
+        with contextlib.closing(self._connect(self._timeout_s)) as connection:
+            host = f"[{connection.host}]" if ":" in connection.host else connection.host
+            return f"wss://{host}:{connection.port}", cast("Any", connection.sock).context, ""
 
     def upload(self, method: str, path: str, file: IO[bytes], key: str, reason: str = "") -> Response:
         """Send a file as the body, from its current position. It is not repeated.

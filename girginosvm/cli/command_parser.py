@@ -101,7 +101,7 @@ def build_parser(
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
     if command["kind"] == "stream" and command["method"] != "GET":
         option_group.add_argument(
-            "--file", dest="_file", required=not only_options, metavar="FILE", help="file to send; - is standard input"
+            "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"
         )
         _add_idempotency_options(parser.add_argument_group("request options"), command)
     if command["kind"] == "command":

@@ -150,6 +150,10 @@ class CommandLine:
 
     def _run_remote(self, invocation: Invocation, client: Client) -> int:
         command = invocation.command
+        if command["name"] == "vm console":
+            from girginosvm.cli import serial_console  # imports aiohttp
+
+            return serial_console.run(invocation, client, self._console)
         if command["kind"] == "stream":
             run = remote.print_stream if command["method"] == "GET" else remote.upload
             return run(invocation, client, self._console)
@@ -166,7 +170,14 @@ class CommandLine:
             return follow_events(invocation, client, self._console)
         value = remote.fetch(invocation, client, self._console)
         next_cursor = value.pop("next", "") if command.get("paged") else ""
+        if command["name"] == "vm cloud-init get" and invocation.is_table:  # as a file, to be edited and set again
+            lines = value["user_data"].splitlines()
+            shown = map(output.escape_control_characters, lines) if self._console.stdout_is_tty else lines
+            self._console.stdout.writelines(f"{line}\n" for line in shown)
+            return 0
         self._console.print_result(value, invocation)
+        if command["name"] == "vm top" and value["unreachable"]:
+            self._console.print_message(f"not shown: the VMs of unreachable nodes ({', '.join(value['unreachable'])})")
         if command["name"] == "doctor":
             self._print_manual_start_note([check.get("next", "") for check in value.get("checks", ())], invocation)
         if command["name"] == "event verify" and invocation.is_table:

@@ -21,10 +21,14 @@ _YAML_PLAIN: Final = re.compile(r"[A-Za-z/][A-Za-z0-9_./@+-]*(?: [A-Za-z0-9_./@+
 _YAML_KEYWORDS: Final = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 _FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 _UNITS: Final = (("_mb", MIB), ("_gb", GIB), ("_bytes", 1))
+_RATES: Final = ("read", "written", "received", "sent")
 
 # The columns of each list, unless `--fields` selects others. Other lists show every column without nested values.
 COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm list": ("name", "state", "node", "vcpu", "memory_mb", "disk_gb", "addresses", "image", "id"),
+    "vm top": ("name", "node", "cpu_percent", "memory_bytes", *(f"{name}_bytes_s" for name in _RATES)),
+    "vm snapshot list": ("name", "created_at", "consistency", "reserved_bytes", "note"),
+    "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result"),
     "image list": ("name", "version", "state", "size_bytes", "virtual_gb", "format", "signed", "id"),
     "net list": ("name", "kind", "bridge", "cidr", "gateway", "leased", "free", "id"),
     "vpc list": ("name", "project", "cidr", "gateway", "leased", "free", "id"),
@@ -210,6 +214,8 @@ def format_cell(name: str, value: Any) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, int):
+        if name.endswith("_bytes_s"):
+            return f"{format_size(value)}/s"
         for ending, unit in _UNITS:
             if name.endswith(ending):
                 return format_size(value * unit)
@@ -228,7 +234,7 @@ def format_cell(name: str, value: Any) -> str:
 def column_title(name: str) -> str:
     """Return the title of a column, without the unit, which each cell has."""
     for ending, _ in _UNITS:
-        name = name.removesuffix(ending)
+        name = name.removesuffix(f"{ending}_s").removesuffix(ending)
     return name.replace("_", " ").upper()
 
 

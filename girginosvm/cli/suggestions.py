@@ -14,13 +14,6 @@ from girginosvm.cli.output import FORMATS
 
 # Commands of the manual that this release does not have, spelled as in the manual.
 _PLANNED_COMMANDS: Final = (
-    "vm snapshot create",
-    "vm snapshot revert",
-    "vm cloud-init get",
-    "vm cloud-init set",
-    "vm rebuild",
-    "vm inject-ssh-key",
-    "vm network-reset",
     "module list",
     "module enable",
     "module disable",
@@ -36,8 +29,6 @@ _PLANNED_COMMANDS: Final = (
     "run-script",
     "dcim site list",
     "dcim rack add",
-    "schedule list",
-    "schedule add",
     "customer list",
     "customer create",
     "project list",
@@ -45,33 +36,22 @@ _PLANNED_COMMANDS: Final = (
 )
 # What this release cannot do, how users of other platforms ask for it, and what is possible instead.
 _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
-    (
-        "changing a VM after its creation",
-        ("set", "edit", "modify", "update", "resize", "rename", "config set", "disk", "nic", "attach", "detach"),
-        "create a VM with the new values: {prog} vm create NAME --image IMAGE",
-    ),
-    ("copying a VM", ("clone", "copy"), "create another VM from the image: {prog} vm create NAME --image IMAGE"),
-    (
-        "snapshots and backups",
-        ("snapshot", "backup", "restore", "rollback"),
-        "back up the data from inside the guest",
-    ),
-    (
-        "a console with input",
-        ("console", "vnc", "spice", "ssh", "exec"),
-        "read the serial output: {prog} vm serial VM --follow",
-    ),
+    ("backups", ("backup", "restore"), "back up the data from inside the guest"),
     ("pausing a VM", ("pause", "suspend", "resume", "hibernate"), "shut it down: {prog} vm stop VM"),
-    (
-        "measuring the load of a VM",
-        ("stat", "stats", "top", "metrics", "monitor"),
-        "see what is allocated: {prog} vm list",
-    ),
 )
 # Names that other platforms use, and that `aliases` does not accept: for whole commands, for their last word, and for
 # resources.
 _COMMAND_ALIASES: Final = {
     **dict.fromkeys(("net set", "net edit", "net update", "net pool edit", "net pool update"), "net pool set"),
+    **{f"vm {verb}": "vm set" for verb in ("edit", "modify", "update", "resize", "rename", "config set")},
+    **{f"vm {verb}": "vm console" for verb in ("vnc", "spice", "ssh", "exec")},
+    **dict.fromkeys(("top", "vm stat", "vm stats", "vm metrics", "vm monitor"), "vm top"),
+    **dict.fromkeys(("snapshot", "snapshot create"), "vm snapshot create"),
+    **dict.fromkeys(("vm rollback", "vm snapshot rollback", "vm snapshot restore"), "vm snapshot revert"),
+    "snapshot list": "vm snapshot list",
+    "vm copy": "vm clone",
+    "vm attach": "vm disk add",
+    "vm detach": "vm disk rm",
     "firewall": "fw show",
     "cluster list": "node list",
     "cluster info": "membership status",

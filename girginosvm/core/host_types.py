@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 import msgspec
 
 from girginosvm.core.network_types import FirewallSpec
+
+# The serial numbers of a VM's cloud-init seed and of its drive begin with these.
+SEED_SERIAL: Final = "cidata"
+ISO_SERIAL: Final = "iso"
 
 
 class PowerState(StrEnum):
@@ -58,6 +63,19 @@ class NicSpec(msgspec.Struct, frozen=True):
     mtu: int = 1500
 
 
+class Limits(msgspec.Struct, frozen=True, kw_only=True):
+    """For each disk, and for each interface and direction. 0: no limit."""
+
+    disk_iops: int = 0
+    disk_mib_s: int = 0
+    network_mbit_s: int = 0
+
+
+def drive_serial(*, boots_iso: bool) -> str:
+    """It differs by boot order, which is the only way to see that of a running VM."""
+    return f"{ISO_SERIAL}-boot" if boots_iso else ISO_SERIAL
+
+
 class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     """The desired state of a VM on this host."""
 
@@ -75,6 +93,15 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     vnc_socket: str
     title: str = ""
     epoch: int = 0  # increased by each failover; stored in the domain's metadata with the generation
+    limits: Limits = Limits()
+    iso: str = ""  # path of the image in its drive, in qcow2 format; empty: it has no drive
+    boots_iso: bool = False  # the firmware tries the drive before the disk
+
+    @property
+    def drives(self) -> tuple[DiskSpec, ...]:
+        """The drive, if there is one."""
+        serial = drive_serial(boots_iso=self.boots_iso)
+        return (DiskSpec(self.iso, "qcow2", "sda", "sata", serial, read_only=True),) if self.iso else ()
 
     @property
     def domain_name(self) -> str:
@@ -284,6 +311,8 @@ class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
     ssh_keys: tuple[str, ...] = ()
     user_data: str = ""
     network_config: str = ""  # network-config version 2, YAML
+    instance: int = 0  # cloud-init runs again when this changes
+    network_only: bool = False  # then it only configures the network
 
 
 class BridgeSpec(msgspec.Struct, frozen=True):

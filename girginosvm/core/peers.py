@@ -10,6 +10,7 @@ from typing import NoReturn, Protocol
 import msgspec
 
 from girginosvm.core.access import Actor
+from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Unavailable
 
 
@@ -43,6 +44,10 @@ class Peers(Protocol):
         """Return the response of ``node`` in chunks, as they arrive, while the context is open."""
         ...
 
+    async def open_console(self, node: str, vm: str, kind: ConsoleKind) -> Channel:
+        """Connect to the console of a VM on ``node``, for a user whose permission was checked."""
+        ...
+
 
 class NoPeers:
     """A node without other members."""
@@ -54,6 +59,10 @@ class NoPeers:
         self._refuse(node)
 
     def forward(self, node: str, request: ForwardedRequest) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
+        """See ``Peers``."""
+        self._refuse(node)
+
+    async def open_console(self, node: str, vm: str, kind: ConsoleKind) -> Channel:
         """See ``Peers``."""
         self._refuse(node)
 

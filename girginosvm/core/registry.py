@@ -104,8 +104,8 @@ class Registry:
         for feature in self.features:
             messages.register_event_messages(feature.event_messages)
 
-    def handlers(self, base: type[Request]) -> dict[Any, Any]:
-        """The handlers of all features for agent requests, or for commands."""
+    def handlers(self, base: type) -> dict[Any, Any]:
+        """The handlers of all features for agent requests, for commands, or for the tasks of VMs."""
         pairs = (pair for feature in self.features for pair in feature.handlers().items())
         return {kind: handler for kind, handler in pairs if issubclass(kind, base)}
 

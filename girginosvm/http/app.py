@@ -17,7 +17,7 @@ from girginosvm import __version__
 from girginosvm.core.errors import InternalError, Invalid, Problem
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Registry
-from girginosvm.http import credentials, documentation, openapi, problem_pages, problems, static, streams
+from girginosvm.http import consoles, credentials, documentation, openapi, problem_pages, problems, static, streams
 from girginosvm.http.backend import Backend
 from girginosvm.http.events import EventHub
 from girginosvm.http.rejected_requests import RejectionLog
@@ -34,7 +34,10 @@ def create_app(
     """
     files = static.load_files(assets / "web")
     app = web.Application(middlewares=[error_middleware(log)])
-    app.router.add_routes(Routes(registry, backend, streams.handlers(hub)).routes())
+    console_server = consoles.ConsoleServer(hub)
+    handlers = streams.handlers(hub) | {"OpenConsole": console_server.serve_user}
+    app.router.add_routes(Routes(registry, backend, handlers).routes())
+    app.router.add_get(consoles.PEER_PATH, partial(console_server.serve_node, backend))
     app.router.add_get("/v1/peer/images/{image}", partial(streams.send_image, backend))
     with_release, without_release = (
         _generated_json(partial(openapi.document, registry, version=version)) for version in (__version__, "1")
@@ -58,7 +61,6 @@ def create_app(
         if response is None:
             await _check_method(request, app)
             raise route_not_found(request)
-        response.headers["Content-Security-Policy"] = static.CSP
         return response
 
     app.router.add_route("*", "/{path:.*}", serve_file_or_error)
@@ -66,7 +68,7 @@ def create_app(
     async def disconnect_streams(_: web.Application) -> None:
         hub.disconnect_all()
 
-    app.on_shutdown.append(disconnect_streams)
+    app.on_shutdown.extend((disconnect_streams, console_server.disconnect_all))
     return app
 
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query
+from girginosvm.core.consoles import Channel, ConsoleKind
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,6 +40,14 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     is_isolated: bool = False
     # Another node forwards the request in the name of ``actor``.
     forwarded: bool = False
+
+
+class RedeemedTicket(NamedTuple):
+    """The console that a ticket was created for, and its user."""
+
+    caller: Caller
+    vm: str
+    kind: ConsoleKind
 
 
 class Upload(msgspec.Struct, frozen=True, kw_only=True):
@@ -127,6 +136,14 @@ class Backend(Protocol):
 
         Output of a VM on another node is fetched from there, unless the request was already ``forwarded`` by a node.
         """
+        ...
+
+    def redeem_ticket(self, ticket: str) -> RedeemedTicket:
+        """Use the ticket for a console. Raises Unauthenticated ``ticket-invalid``."""
+        ...
+
+    async def open_console(self, vm: str, kind: ConsoleKind, *, forwarded: bool) -> Channel:
+        """Connect to a console, on another node unless the request was already ``forwarded`` by one."""
         ...
 
     async def authenticate_peer(self, certificate: Mapping[str, Any] | None) -> str:

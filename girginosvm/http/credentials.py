@@ -155,7 +155,8 @@ class AccessRecheck:
                 await self._backend.authenticate_peer(self._certificate)
             else:
                 caller = await self._backend.authenticate(self._caller.token, self._caller.address)
-                if caller.is_isolated and not is_allowed(Role.VIEWER, self._permission):
+                role = Role.VIEWER if caller.is_isolated or caller.actor is None else caller.actor.role
+                if not is_allowed(role, self._permission):
                     return False
         except Unauthenticated:
             return False

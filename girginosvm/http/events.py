@@ -173,18 +173,19 @@ class EventHub:
         await backend.authorize(agent_request, caller.actor)
         with self._limit.acquire(caller.actor):
             return await self._serve_subscriber(
-                request, agent_request, self.create_recheck(request, agent_request, caller, backend), caller.actor.role
+                request,
+                agent_request,
+                self.create_recheck(request, agent_request.action.permission, caller, backend),
+                caller.actor.role,
             )
 
-    def create_recheck(
-        self, request: web.Request, agent_request: AgentRequest, caller: Caller, backend: Backend
-    ) -> AccessRecheck:
+    def create_recheck(self, request: web.Request, permission: str, caller: Caller, backend: Backend) -> AccessRecheck:
         """Return the check whether the caller may still receive a long response."""
         return AccessRecheck(
             request,
             caller,
             backend,
-            permission=agent_request.action.permission,
+            permission=permission,
             interval_s=self.heartbeat_s,
             count_access_changes=lambda: self.access_changes,
         )

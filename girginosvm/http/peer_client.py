@@ -19,9 +19,11 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.access import Actor
+from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Forbidden, HostError, Unavailable
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.http import websocket
 from girginosvm.http.problems import problem_from_document
 
 ProbeResult = Literal["member", "other", "silent", "unreachable"]
@@ -79,6 +81,20 @@ class PeerClient:
         """See ``Peers``."""
         actor = base64.b64encode(msgspec.json.encode(request.actor)).decode()
         return self._open_request(node, request.path, {ACTOR_HEADER: actor}, idle_s=None)
+
+    async def open_console(self, node: str, vm: str, kind: ConsoleKind) -> Channel:
+        """See ``Peers``."""
+        address = await self._address_of(node)
+        try:
+            channel = await websocket.connect(
+                f"wss://{address}/v1/peer/consoles/{vm}/{kind}", tls=self._create_context()
+            )
+        except OSError as error:
+            raise _unreachable(address, error) from error
+        if member_from_certificate(channel.socket.get_extra_info("peercert"), self._cluster) != node:
+            await channel.close()
+            raise HostError("node-strange", f"{address} does not belong to {node}")
+        return channel
 
     async def probe(self, node: str, address: str = "") -> ProbeResult:
         """Find out who listens at the address of a member, or at ``address`` (IP:port).

@@ -35,7 +35,16 @@ def handlers(hub: EventHub) -> dict[str, StreamingHandler]:
         "FollowEvents": hub.serve_stream,
         "UploadImage": partial(receive_upload, limit=upload_limit),
         "SerialOutput": partial(stream_output, limit=console_limit, hub=hub),
+        "ExportMetrics": send_metrics,
     }
+
+
+async def send_metrics(
+    request: web.Request, agent_request: AgentRequest, caller: Caller, backend: Backend
+) -> web.StreamResponse:
+    """Send a text in the format of Prometheus."""
+    result = await backend.handle(agent_request, caller, idempotency_key="", reason="")
+    return web.Response(text=result.value, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
 
 
 async def stream_output(
@@ -66,7 +75,11 @@ async def stream_output(
         await response.prepare(request)
         if request.method != "HEAD":
             await _send_chunks(
-                request, response, chunks, hub.create_recheck(request, agent_request, caller, backend), hub.heartbeat_s
+                request,
+                response,
+                chunks,
+                hub.create_recheck(request, agent_request.action.permission, caller, backend),
+                hub.heartbeat_s,
             )
     return response
 

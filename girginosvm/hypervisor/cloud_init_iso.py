@@ -68,7 +68,10 @@ def _write(spec: SeedSpec) -> None:
 
 def seed_files(spec: SeedSpec) -> dict[str, bytes]:
     """Return the files of the image."""
-    meta = {"instance-id": spec.machine, "local-hostname": spec.hostname}
+    meta = {
+        "instance-id": f"{spec.machine}-{spec.instance}" if spec.instance else spec.machine,
+        "local-hostname": spec.hostname,
+    }
     files = {
         # One setting on each line, since small guests have no YAML parser.
         "meta-data": "".join(f"{name}: {_scalar(value)}\n" for name, value in meta.items()).encode(),
@@ -86,6 +89,9 @@ def _scalar(text: str) -> str:
 
 
 def _user_data(spec: SeedSpec) -> str:
+    if spec.network_only:  # that is no module; these two let the file system follow a larger disk
+        modules: dict[str, object] = {"cloud_config_modules": [], "cloud_final_modules": []}
+        return _cloud_config({"cloud_init_modules": ["growpart", "resizefs"], **modules})
     config: dict[str, object] = {"hostname": spec.hostname, "preserve_hostname": False}
     if spec.ssh_keys:
         config["ssh_authorized_keys"] = list(spec.ssh_keys)

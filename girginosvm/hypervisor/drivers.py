@@ -33,6 +33,7 @@ from girginosvm.core.host_types import (
 )
 from girginosvm.core.leases import LeaseSpec, ObservedLease
 from girginosvm.core.network_types import Announcement, GatewayPin, PinViolation, RouterAdvertisement, RoutingSpec
+from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
 
 FetchInto = Callable[[Path, int], Awaitable[None]]
 
@@ -251,6 +252,11 @@ class Leases(Protocol):
 class Images(Protocol):
     """The image store of this node."""
 
+    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> bool:
+        """Replace an upload in another format by a qcow2 file of at most ``max_bytes``. ``check_growth`` is called
+        before an unpacked file grows to a size. Returns whether it was an ISO image."""
+        ...
+
     async def inspect(self, path: Path) -> ImageFacts:
         """Return format, sizes and SHA-256, read by our own bounded parser. Raises Invalid (``image-unsafe``) for
         backing files, external data files, encryption, unknown incompatible features and absurd sizes."""
@@ -402,6 +408,11 @@ class Host(Protocol):
     routing: Routing
     neighbours: Neighbours
     facts: Facts
+    consoles: Consoles
+    devices: Devices
+    snapshots: Snapshots
+    guest_agents: GuestAgents
+    usage: Usage
 
     async def close(self) -> None:
         """Close the connections."""

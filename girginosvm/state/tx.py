@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -70,6 +71,15 @@ class Tx:
     def version(self) -> int:
         """The version of the command in the log. ``apply`` must support all versions: old entries are applied again."""
         return self._envelope.version
+
+    @contextmanager
+    def as_version(self, version: int) -> Iterator[None]:
+        """For a command that applies another one, whose versions are counted separately."""
+        envelope, self._envelope = self._envelope, msgspec.structs.replace(self._envelope, version=version)
+        try:
+            yield
+        finally:
+            self._envelope = envelope
 
     @property
     def reason(self) -> str:

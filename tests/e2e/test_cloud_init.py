@@ -170,6 +170,19 @@ def test_serial_log_contains_guest_output(guest: Guest) -> None:
     assert "real login:" in output
 
 
+def test_guest_agent_adds_key_and_sets_password(
+    guest: Guest, keys: dict[str, tuple[Path, str]], tmp_path: Path
+) -> None:
+    node, (key, _), shadow = guest.node, keys["unknown"], "sudo grep ^debian: /etc/shadow"
+    wait_until(lambda: node("vm", "show", "real")["agent"], 60, "the guest agent to be shown")
+    node("vm", "inject-ssh-key", "real", "--user", "debian", "--key-file", f"{key}.pub")
+    assert ssh(node.host, key, str(guest.row["addresses"][0]), "true").returncode == 0  # type: ignore[index]
+    (tmp_path / "password").write_text("şifre 123\r\n", encoding="utf-8")
+    node("vm", "password", "real", "--user", "debian", "--password-file", str(tmp_path / "password"))
+    stored = guest.run(shadow).split(":")[1]
+    assert guest.run(f"perl -e 'print crypt($ARGV[0], $ARGV[1])' 'şifre 123' '{stored}'") == stored
+
+
 @pytest.mark.soak  # a minute and more of processor time; a unit test checks the ID in the seed
 def test_restart_is_no_new_cloud_init_instance(guest: Guest, keys: dict[str, tuple[Path, str]]) -> None:
     node = guest.node
@@ -185,3 +198,14 @@ def test_restart_is_no_new_cloud_init_instance(guest: Guest, keys: dict[str, tup
     assert after[0] != before[0]
     assert after[1:] == before[1:]
     assert after[-1] == guest.row["id"]  # what cloud-init runs once for each instance has a mark in this directory
+
+
+@pytest.mark.soak
+def test_network_reset_repairs_only_the_network(guest: Guest, keys: dict[str, tuple[Path, str]]) -> None:
+    node, identity = guest.node, "cat /etc/ssh/ssh_host_*.pub; sudo cat /root/ran; hostname"
+    before = guest.run(identity)
+    guest.run("sudo sed -i s/10.78.0./10.99.0./ /etc/netplan/*.yaml && sync")
+    node("vm", "network-reset", "real", "--snapshot", timeout=300)
+    wait_for_login(node.host, keys["option"][0], str(guest.row["addresses"][0]))  # type: ignore[index]
+    assert guest.run(identity) == before
+    assert [row["consistency"] for row in node("vm", "snapshot", "list", "real")] == ["frozen"]

@@ -87,7 +87,7 @@ CREATE TABLE image (
   min_disk_gb INTEGER NOT NULL, firmware TEXT NOT NULL, signed INTEGER NOT NULL, source TEXT NOT NULL,
   node TEXT NOT NULL, state TEXT NOT NULL CHECK (state IN ('pulling', 'ready', 'failed')),
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, created_at_ms INTEGER NOT NULL
-) STRICT, WITHOUT ROWID;
+, is_iso INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
 CREATE TABLE image_copy (
   image TEXT NOT NULL, node TEXT NOT NULL, state TEXT NOT NULL CHECK (state IN ('wanted', 'ready')),
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (image, node)
@@ -268,6 +268,12 @@ CREATE TABLE reservation (
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE schedule (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, what TEXT NOT NULL, cron TEXT NOT NULL,
+  keep INTEGER NOT NULL, next_ms INTEGER NOT NULL, last_ms INTEGER NOT NULL, result TEXT NOT NULL,
+  operation TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX schedule_vm ON schedule (vm);
 CREATE TABLE security_group (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, rules TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -288,6 +294,18 @@ CREATE TABLE sign_in_source (
   user TEXT NOT NULL REFERENCES user (id), source TEXT NOT NULL, last_at_ms INTEGER NOT NULL,
   PRIMARY KEY (user, source)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER snapshot_booked AFTER INSERT ON snapshot BEGIN
+  INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER snapshot_freed AFTER DELETE ON snapshot BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TABLE snapshot (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, note TEXT NOT NULL,
+  consistency TEXT NOT NULL, memory_path TEXT NOT NULL, hardware TEXT NOT NULL, schedule TEXT NOT NULL,
+  pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (vm, name)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
   role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')), token_hash TEXT NOT NULL UNIQUE,
@@ -300,6 +318,7 @@ CREATE TABLE user (
   password_hash TEXT NOT NULL, must_change INTEGER NOT NULL, disabled INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX user_order ON user (created_index, id);
+CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
 END;
@@ -316,6 +335,15 @@ CREATE TRIGGER replicated_vm_deleted AFTER DELETE ON vm BEGIN
 END;
 CREATE TRIGGER replicated_vm_moved AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
   UPDATE replica SET booked = (node <> new.node) WHERE vm = new.id AND removing = 0;
+END;
+CREATE TRIGGER schedule_vm_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM schedule WHERE vm = old.id;
+END;
+CREATE TRIGGER snapshot_vm_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM snapshot WHERE vm = old.id;
+END;
+CREATE TRIGGER user_data_draft_vm_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM user_data_draft WHERE vm = old.id;
 END;
 CREATE TRIGGER vm_home_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_home WHERE vm = old.id;
@@ -338,6 +366,11 @@ END;
 CREATE TRIGGER vm_load_removed AFTER DELETE ON vm BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu, vms = vms - 1
     WHERE node = old.node;
+END;
+CREATE TRIGGER vm_parts_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM vm_task WHERE vm = old.id;
+  DELETE FROM vm_option WHERE vm = old.id;
+  DELETE FROM vm_restart WHERE vm = old.id;
 END;
 CREATE TABLE vm (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL, project TEXT NOT NULL,
@@ -415,3 +448,8 @@ CREATE TABLE vm_nic (
   tap TEXT NOT NULL, bridge TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_nic_network ON vm_nic (network);
+CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_task (
+  vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
+) STRICT, WITHOUT ROWID;

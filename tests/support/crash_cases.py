@@ -6,6 +6,8 @@ at all of its failpoints. Together they have to cover all failpoints of the code
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import itertools
 import uuid
 from collections.abc import Callable
@@ -17,11 +19,12 @@ import msgspec
 from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
-from tests.support import node_audit
+from tests.support import consoles, node_audit
 from tests.support.lab import image_mirror
 from tests.support.node_processes import Node, create_qcow2
 
 _numbers = itertools.count(1)
+SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f test"
 # The failpoints on the path of every write, and those of every pass of the reconcilers.
 WRITE = "agent/propose agent/propose:sent raft/journal.write raft/journal.flush raft/machine.apply"
 OBSERVE = (
@@ -183,7 +186,124 @@ def fill_log(node: Node, key: str, prepared: Any) -> Any:
     return {}
 
 
+def fake_host(node: Node) -> FakeHostState:
+    return FakeHostState(node.root / node_audit.HOME / "fake-host.json")
+
+
+def run_operation(node: Node, method: str, path: str, body: Any = None) -> None:
+    wait_for_success(node, check_success(node.call(method, path, body)))
+
+
+def wait_for_success(node: Node, answer: Any) -> None:
+    ended = node.wait_for(f"/v1/operations/{answer['operation']}", lambda reply: reply["state"] != "running")
+    assert ended["state"] == "done", ended
+
+
+def disk_content(node: Node, vm: str, text: str = "") -> str:
+    """Return what the first disk of a VM has, after writing ``text`` to it."""
+    path = str(node.root / node.call("GET", f"/v1/vms/{vm}")["disks"][0]["path"].lstrip("/"))
+    with fake_host(node).edit("contents") as contents:
+        contents[path] = text or contents.get(path, "")
+        return str(contents[path])
+
+
+def create_vm_with_snapshot(node: Node) -> str:
+    vm = create_running_vm(node)
+    disk_content(node, vm, "old")
+    run_operation(node, "POST", f"/v1/vms/{vm}/snapshots", {"name": "one"})
+    disk_content(node, vm, "new")
+    return vm
+
+
+def expect(content: str, *snapshots: str) -> Callable[[Node, Any], None]:
+    """Return a clean-up that first checks the operation, the disk and the snapshots."""
+
+    def check(node: Node, answer: Any) -> None:
+        wait_for_success(node, answer)
+        rows = node.call("GET", f"/v1/vms/{answer['vm']}/snapshots")["items"]
+        assert (disk_content(node, answer["vm"]), *(row["name"] for row in rows)) == (content, *snapshots)
+        on_host = fake_host(node).section("snapshots")
+        assert {key for key, disks in on_host.items() if answer["vm"] in str(disks)} == {row["id"] for row in rows}
+        destroy_vm(node, answer)
+
+    return check
+
+
+def clone_vm(node: Node, key: str, prepared: Any) -> Any:
+    return node.call("POST", f"/v1/vms/{prepared}/clone", {"name": f"of-{prepared}"}, key=key) | {"source": prepared}
+
+
+def check_clone(node: Node, answer: Any) -> None:
+    expect("new")(node, answer)
+    expect("new", "one")(node, answer | {"vm": answer["source"]})
+
+
+def open_console(node: Node, key: str, prepared: Any) -> Any:
+    """The first attempt ends with the agent."""
+    with contextlib.suppress(OSError):
+        assert asyncio.run(consoles.echo(node, prepared, b"x")) in (b"x", b"")
+    return {"vm": prepared}
+
+
 CRASH_CASES = (
+    CrashCase(
+        "snapshot",
+        "agent/snapshots.resume_guest agent/snapshots.create",
+        request_action("POST", "/v1/vms/{prepared}/snapshots", {"name": "two"}),
+        create_vm_with_snapshot,
+        expect("new", "one", "two"),
+    ),
+    CrashCase(
+        "revert",
+        "agent/snapshots.revert agent/domains.define",
+        request_action("POST", "/v1/vms/{prepared}/snapshots/one/revert", {}),
+        create_vm_with_snapshot,
+        expect("old", "one"),
+    ),
+    CrashCase(
+        "snapshot rm",
+        "agent/snapshots.delete",
+        request_action("DELETE", "/v1/vms/{prepared}/snapshots/one"),
+        create_vm_with_snapshot,
+        expect("new"),
+    ),
+    CrashCase("clone", "agent/snapshots.create agent/snapshots.export", clone_vm, create_vm_with_snapshot, check_clone),
+    CrashCase(
+        "rebuild",
+        "agent/volumes.ensure agent/domains.power_off",
+        request_action("POST", "/v1/vms/{prepared}/rebuild", {"confirm": True, "purge": True}),
+        create_running_vm,
+        expect(""),
+    ),
+    CrashCase(
+        "disk add",
+        "agent/devices.update",
+        request_action("POST", "/v1/vms/{prepared}/disks", {"size_gb": 1}),
+        create_running_vm,
+        expect(""),
+    ),
+    CrashCase(
+        "disk resize",
+        "agent/devices.grow_disk",
+        request_action("POST", "/v1/vms/{prepared}/disks/resize", {"size_gb": 2}),
+        create_running_vm,
+        expect(""),
+    ),
+    CrashCase(
+        "ssh key",
+        "agent/guest_agents.add_ssh_keys",
+        request_action("POST", "/v1/vms/{prepared}/ssh-keys", {"keys": SSH_KEY}),
+        create_running_vm,
+        expect(""),
+    ),
+    CrashCase(
+        "password",
+        "agent/guest_agents.set_password",
+        request_action("POST", "/v1/vms/{prepared}/password", {"password": "new one"}),
+        create_running_vm,
+        expect(""),
+    ),
+    CrashCase("console", "agent/consoles.open", open_console, create_running_vm, destroy_vm),
     CrashCase(
         "create",
         f"{WRITE} {OBSERVE} agent/volumes.ensure_pool agent/volumes.ensure agent/seeds.ensure "
@@ -250,8 +370,8 @@ CRASH_CASES = (
     ),
     CrashCase(
         "image upload",
-        "agent/upload.write agent/images.inspect agent/upload.rename agent/propose agent/propose:sent "
-        "raft/machine.apply",
+        "agent/upload.write agent/images.convert agent/images.inspect agent/upload.rename agent/propose "
+        "agent/propose:sent raft/machine.apply",
         upload_image,
         create_mirror,
         remove_image,
@@ -286,7 +406,7 @@ CRASH_CASES = (
     CrashCase(
         "agent start",
         "agent/facts.observe agent/images.remove_leftovers agent/volumes.remove_leftovers "
-        "agent/volumes.facts agent/propose",
+        "agent/volumes.facts agent/propose agent/usage.read",
         restart_agent,
     ),
     CrashCase("long log", "raft/journal.roll raft/journal.drop raft/machine.checkpoint", fill_log),

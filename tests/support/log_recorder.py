@@ -29,7 +29,7 @@ class LogRecorder:
     def expect_refusal(self, code: str, command: Command, **options: Any) -> None:
         with pytest.raises(Problem) as caught:
             self.engine.run(command, **options)
-        assert caught.value.code == code
+        assert caught.value.code == code, caught.value
 
     def id(self, table: str, name: str) -> str:
         return str(self.engine.rows(f"SELECT id FROM {table} WHERE name = ?", name)[0]["id"])

@@ -55,6 +55,7 @@ from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_replicas import record_replicas
+from tests.support.recorded_vm_changes import record_vm_changes
 
 TAGS = tuple("abcdefgh")
 DAY_MS = 24 * 3600 * 1000
@@ -74,6 +75,7 @@ def record_log(engine: Engine) -> None:
         record_nodes,
         record_migrations,
         record_unmanaged_vms,
+        record_vm_changes,
         record_users,
         record_members,
         record_centers,

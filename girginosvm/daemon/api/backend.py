@@ -14,12 +14,14 @@ import msgspec
 from girginosvm.core import access
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query
+from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Unauthenticated, Unavailable
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.leader_contact import LeaderContact
 from girginosvm.daemon.api import authentication
 from girginosvm.daemon.api.center_promotion import check_center_opened
+from girginosvm.daemon.api.consoles import Consoles
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.operation_progress import OperationProgress
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator
@@ -33,6 +35,7 @@ from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation import service as installation
 from girginosvm.features.center.commands import PromoteCenter
 from girginosvm.features.cluster.commands import RecoverCluster
+from girginosvm.features.console.requests import CreateConsoleTicket
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
 from girginosvm.features.image.queries import ListMirrorImages
@@ -41,7 +44,7 @@ from girginosvm.features.membership.service import check_token_still_valid, memb
 from girginosvm.features.node.queries import ShowHealth
 from girginosvm.features.operation.queries import ShowOperation
 from girginosvm.features.registry import REGISTRY
-from girginosvm.http.backend import Caller, Result, Upload
+from girginosvm.http.backend import Caller, RedeemedTicket, Result, Upload
 from girginosvm.hypervisor.storage.mirror_catalogue import list_images
 
 _MIN_INDEX_WAIT_S: Final = 5.0
@@ -125,6 +128,8 @@ class ApiBackend:
         self._handlers = request_handlers(services, context)
         for kind, handler in REGISTRY.handlers(AgentRequest).items():
             self._handlers[kind] = _without_key(partial(self._run_feature_handler, handler))
+        self._consoles = Consoles(context)
+        self._handlers[CreateConsoleTicket] = _without_key(self._create_ticket)
         self._uploads = uploads
         self._cluster = cluster
         self._deduplicator: RequestDeduplicator[Result] = RequestDeduplicator()
@@ -211,6 +216,14 @@ class ApiBackend:
         """See ``Backend.open_output``."""
         return await open_serial_output(self._context, request, actor, forwarded=forwarded)
 
+    def redeem_ticket(self, ticket: str) -> RedeemedTicket:
+        """See ``Backend.redeem_ticket``."""
+        return self._consoles.redeem(ticket)
+
+    async def open_console(self, vm: str, kind: ConsoleKind, *, forwarded: bool) -> Channel:
+        """See ``Backend.open_console``."""
+        return await self._consoles.open(vm, kind, forwarded=forwarded)
+
     async def image_path(self, image: str) -> Path:
         """See ``Backend.image_path``."""
         name = await self._context.read(lambda reader: images.local_file(reader, image, self._context.node))
@@ -229,6 +242,16 @@ class ApiBackend:
                     await self._applied_index.wait_past(result.index)
         except TimeoutError:
             return None
+
+    async def _create_ticket(self, request: CreateConsoleTicket, caller: Caller) -> Result:
+        assert caller.actor is not None
+        if caller.is_isolated:  # reads are refused earlier, and changes by the log
+            detail = (
+                "no contact with a leader for a minute: this node cannot check whether you may still open a console"
+            )
+            raise Unavailable("node-cut-off", detail, hint="run the command as root on this node", retry_after_s=10)
+        request = await self._executor.authorize_and_resolve(request, caller.actor)
+        return Result(value=await self._consoles.create_ticket(request, caller))
 
     async def _run_feature_handler(self, handler: Any, request: AgentRequest, caller: Caller) -> Result:
         if caller.actor is None:

@@ -29,6 +29,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.user_data import normalize_user_data
 from girginosvm.http import public_certificate
 from girginosvm.hypervisor.storage import pool_directory
 from girginosvm.hypervisor.storage.mirror_catalogue import find_image
@@ -44,19 +45,8 @@ async def check_user_data(command: CreateVm, _: Actor) -> Command:
     This is the last chance: in the log the user-data is encrypted, and an error on the VM's node would come too late.
     """
     keys = parse_authorized_keys(command.ssh_keys)
-    text = await asyncio.to_thread(_normalize_user_data, command.user_data, keys) if command.user_data else ""
+    text = command.user_data and await asyncio.to_thread(normalize_user_data, command.user_data, has_keys=bool(keys))
     return msgspec.structs.replace(command, ssh_keys=keys, user_data=text)
-
-
-def _normalize_user_data(encoded: str, keys: tuple[str, ...]) -> str:
-    from girginosvm.hypervisor import user_data  # slow to import, and most VMs have none
-
-    text = user_data.normalize(encoded)
-    if text:
-        user_data.check(text, has_separate_keys=bool(keys))
-    if keys:
-        user_data.check_login(text)
-    return text
 
 
 async def read_certificate(command: SetCertificate, _: Actor, context: NodeContext) -> Command:

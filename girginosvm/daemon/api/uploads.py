@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -56,7 +57,13 @@ class ImageUploads:
         target: Path | None = None
         unrecorded = upload.path.with_name(f"upload-{image_id}.part")
         try:
-            facts = await self._context.host.images.inspect(upload.path)
+            free_bytes, check_growth = (
+                _free_bytes(upload.path.parent),
+                partial(_check_growth, upload.path.parent, MAX_UPLOAD_BYTES),
+            )
+            store = self._context.host.images
+            is_iso = await store.convert(upload.path, check_growth=check_growth, max_bytes=max(0, free_bytes))
+            facts = await store.inspect(upload.path)
             target = self._context.image_path(images.file_name(image_id, facts.format))
             record = RecordImage(
                 id=image_id,
@@ -68,6 +75,7 @@ class ImageUploads:
                 virtual_bytes=facts.virtual_bytes,
                 format=_check_format(facts.format),
                 state="ready",
+                iso=is_iso,
             )
             failpoint("upload.rename:before")
             os.link(upload.path, unrecorded)  # see ``ImageStore.remove_leftovers``
@@ -108,13 +116,14 @@ def prepare_file(directory: Path, size: int | None, *, max_bytes: int) -> tuple[
         limit = format_size(min(max_bytes, free_bytes))
         raise Invalid("body-too-large", f"the file has {format_size(size or 0)}; this node accepts at most {limit}")
 
-    def check_growth(size: int) -> None:
-        if size > max_bytes:
-            raise Invalid("body-too-large", f"the file is larger than {format_size(max_bytes)}, the limit of this node")
-        if (free_bytes := _free_bytes(directory)) <= 0:
-            raise _disk_full(free_bytes)
+    return directory / f"upload-{secrets.token_hex(8)}.part", partial(_check_growth, directory, max_bytes)
 
-    return directory / f"upload-{secrets.token_hex(8)}.part", check_growth
+
+def _check_growth(directory: Path, max_bytes: int, size: int) -> None:
+    if size > max_bytes:
+        raise Invalid("body-too-large", f"the file is larger than {format_size(max_bytes)}, the limit of this node")
+    if (free_bytes := _free_bytes(directory)) <= 0:
+        raise _disk_full(free_bytes)
 
 
 def _disk_full(free_bytes: int) -> HostError:

@@ -28,7 +28,7 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.definition import default_preset
 from girginosvm.features.network.service import all_networks
 from girginosvm.features.storage.commands import AddPool, ImportDisk
-from girginosvm.features.vm.node_import import ImportVm, vms_to_import
+from girginosvm.features.vm_import.commands import ImportVm, vms_to_import
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
@@ -145,6 +145,7 @@ def _record_image(row: Row, node: str) -> RecordImage:
         signed=bool(row["signed"]),
         state="ready",
         id=row["id"],
+        iso=bool(row.get("is_iso")),
     )
 
 

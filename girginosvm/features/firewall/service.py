@@ -79,6 +79,12 @@ def apply_preset_to_new_vm(tx: Tx, vm: str, preset: str, network: str) -> None:
         store(tx, vm, policy)
 
 
+def copy_policy(tx: Tx, source: str, vm: str) -> None:
+    """Give a new VM the confirmed rules of another one."""
+    if row := tx.one("SELECT * FROM firewall WHERE vm = ?", (source,)):
+        store(tx, vm, confirmed_policy(row))
+
+
 def revisions(reader: Reader, condition: str, node: str) -> dict[str, int]:
     """The revision of each firewall, for the VMs that a condition selects."""
     sql = f"SELECT vm, revision FROM vm JOIN firewall ON firewall.vm = vm.id WHERE {condition} ORDER BY vm.id"

@@ -16,6 +16,7 @@ from girginosvm.features.migration.disks import LeftoverKind
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm.service import OperationStarted, get_vm, request_change
+from girginosvm.features.vm.tasks import cancel_task
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -110,6 +111,8 @@ def is_recorded(db: Reader | Tx, row: Row, decision: Decision) -> bool:
 def take_over(tx: Tx, row: Row, node: str, *, kind: str, force: bool) -> OperationStarted:
     """Give a VM to the node that has the other copy of its disks. ``kind`` is the operation's."""
     vm, old = row["id"], row["node"]
+    cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
+    row = get_vm(tx, vm)
     # Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to choose.
     is_protected = tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND protected = 1", (vm,)) is not None
     replicas.discard_copy(tx, vm, old if is_protected and not force else "")

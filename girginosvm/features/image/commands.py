@@ -1,7 +1,7 @@
 """Commands for images."""
 
 import re
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, ClassVar, Final, Literal
 
 from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
@@ -12,6 +12,11 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
+
+_OTHER_USER_SQL: Final = (
+    "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_option WHERE instr(options, ?1) "
+    "UNION SELECT vm FROM vm_task WHERE instr(task, ?1)) ORDER BY name, id LIMIT 1"
+)
 
 
 @action(
@@ -73,6 +78,7 @@ class RecordImage(Command, frozen=True, kw_only=True):
     signed: Annotated[bool, field("Whether the catalogue has a valid signature.")] = False
     state: Annotated[Literal["pulling", "ready"], field("Whether the file is complete.")] = "pulling"
     id: Annotated[str, field("ID from the upload; empty: a new one.", max_length=36)] = ""
+    iso: Annotated[bool, field("Whether it is the image of a CD or DVD.", since=2)] = False
 
     def needs_version(self) -> int:
         return 1 if re.match(NAME_PATTERN, self.name) else 2
@@ -109,6 +115,8 @@ class RecordImage(Command, frozen=True, kw_only=True):
             problem="",
             created_at_ms=tx.log_time_ms,
         )
+        if self.iso:
+            tx.execute("UPDATE image SET is_iso = 1 WHERE id = ?", (image,))
         state = "ready" if self.state == "ready" else "wanted"
         tx.insert(
             "image_copy", image=image, node=self.node, state=state, problem_code="", problem="", at_ms=tx.log_time_ms
@@ -160,7 +168,8 @@ class RecordImage(Command, frozen=True, kw_only=True):
     examples=("girginosvm image upload rocky-10 --file rocky-10.qcow2",),
 )
 class UploadImage(StreamingRequest, frozen=True, kw_only=True):
-    """The file must be in qcow2 format; over REST it is the request body. The node checks it before VMs can use it."""
+    """qcow2, raw, VMDK, VHDX, VHD, VDI, OVA or ISO, also compressed with gzip, xz or bzip2. Over REST the file is the
+    request body. The node checks it, and converts it to qcow2."""
 
     idempotent: ClassVar[bool] = True
     is_upload: ClassVar[bool] = True
@@ -204,6 +213,9 @@ class RemoveImage(Command, frozen=True, kw_only=True):
                 f"cannot delete image {row['name']}: the retained disk {retained_disk['path']} is a linked clone of it",
                 hint="girginosvm storage disk list shows retained disks; storage disk delete deletes one",
             )
+        if tx.level > 1 and (user := tx.one(_OTHER_USER_SQL, (self.image,))):
+            detail = f"cannot delete image {row['name']}: VM {user['name']} has it in its drive, or is rebuilt from it"
+            raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user["name"]} --iso ""')
         tx.execute("DELETE FROM image WHERE id = ?", (self.image,))
         tx.execute(
             "INSERT INTO image_gone SELECT image, node, ? FROM image_copy WHERE image = ?", (row["format"], self.image)

@@ -38,4 +38,5 @@ INSERT INTO image_gone SELECT id, node, format FROM image_gone_before;
 DROP TABLE image_gone_before;
 """,
     ),
+    Migration(3, "ALTER TABLE image ADD COLUMN is_iso INTEGER NOT NULL DEFAULT 0;\n", level=2),
 )

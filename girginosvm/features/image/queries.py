@@ -7,6 +7,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.units import GIB
 from girginosvm.features.image.responses import Image, ImageCopy, Images, MirrorImages
+from girginosvm.features.image.service import is_iso
 from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
@@ -57,6 +58,7 @@ def to_response(row: dict[str, Any], copies: list[ImageCopy]) -> Image:
         created_at=rfc3339(row["created_at_ms"]),
         vms=row["vms"],
         retained_disks=row["retained_disks"],
+        iso=is_iso(row),
     )
 
 

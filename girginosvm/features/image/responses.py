@@ -35,6 +35,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     created_at: str
     vms: int
     retained_disks: int
+    iso: bool
 
 
 class MirrorImage(msgspec.Struct, frozen=True, kw_only=True):

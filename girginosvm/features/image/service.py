@@ -42,6 +42,25 @@ def get_ready_image(db: Reader | Tx, image: str) -> Row:
     return row
 
 
+def is_iso(row: Row) -> bool:
+    """Whether an image is that of a CD or DVD. Its file is in qcow2 format, like all others."""
+    return bool(row.get("is_iso"))
+
+
+def require_iso(tx: Tx, image: str) -> None:
+    """Raise the reason why an image cannot be in the drive of a VM."""
+    if not is_iso(row := get_ready_image(tx, image)):
+        raise Conflict("iso-missing", f"image {row['name']} is a disk image, not an ISO image")
+
+
+def get_disk_image(tx: Tx, image: str) -> Row:
+    """The row of an image that a disk can be made from. Raises the reason if there is none."""
+    if is_iso(row := get_ready_image(tx, image)):
+        hint = f"choose another one with --image, or boot from it: girginosvm vm set VM --iso {row['name']} --boot iso"
+        raise Conflict("disk-unsupported", f"image {row['name']} is an ISO image, not a disk image", hint=hint)
+    return row
+
+
 def request_copy(tx: Tx, image: str, node: str) -> None:
     """Have a node fetch an image from one that has it, unless the node has it already."""
     tx.execute("INSERT OR IGNORE INTO image_copy VALUES (?, ?, 'wanted', '', '', ?)", (image, node, tx.log_time_ms))

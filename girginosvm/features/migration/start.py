@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
+from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.messages import event_text, message
 from girginosvm.core.pool_paths import default_format
-from girginosvm.core.units import format_size
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.service import (
     OperationStarted,
     get_vm,
@@ -20,6 +22,7 @@ from girginosvm.features.vm.service import (
     require_not_migrating,
     save_placement,
 )
+from girginosvm.features.vm.tasks import require_no_task
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -33,6 +36,13 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             "migration-unsupported",
             f"cannot migrate VM {row['name']}: it was adopted, and its disks are outside all storage pools",
         )
+    require_no_snapshots(db, row, "be moved")
+    if get_options(db, row["id"]).iso:
+        hint = f'girginosvm vm set {row["name"]} --iso ""'
+        raise Conflict("migration-unsupported", f"cannot move VM {row['name']}: it has an ISO image", hint=hint)
+    if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row["id"],)):
+        detail = f"cannot move VM {row['name']}: it has new devices that need a restart"
+        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row['name']}")
     return PlacementRequest(
         memory_bytes=row["memory_bytes"],
         disk_bytes=sum(disk["size_bytes"] for disk in disks),
@@ -110,13 +120,7 @@ def start_disk_copy(
         _require_running(tx, row)
     _require_no_leftover(tx, row, row["node"])
     disk_bytes = placement_request(tx, row).disk_bytes
-    capacity = storage.pool_capacity(tx, pool)
-    space = capacity.nodes.get(row["node"])
-    if space is None or space.problem or space.available_bytes < disk_bytes:
-        name = nodes.node_name(tx, row["node"])
-        free = format_size(max(0, space.available_bytes if space else 0))
-        why = (space.problem if space else "") or f"{format_size(disk_bytes)} are needed, {free} are free"
-        raise ResourceExhausted("pool-full", f"storage pool {capacity.name} on {name} can't take the disks: {why}")
+    require_space(tx, row["node"], pool, disk_bytes)
     _insert_migration(
         tx,
         row,
@@ -162,6 +166,7 @@ def _require_no_leftover(tx: Tx, row: Row, *node_ids: str) -> None:
 
 
 def _insert_migration(tx: Tx, row: Row, **columns: str | int) -> None:
+    require_no_task(tx, row)
     replicas.end_protection(tx, row["id"])
     tx.insert(
         "vm_migration",

@@ -135,6 +135,11 @@ def finish(tx: Tx, subject_id: str, generation: int, *, code: str = "", problem:
     )
 
 
+def change_subject(tx: Tx, operation: str, subject_id: str, generation: int) -> None:
+    """Let a running operation end when an object has reached a generation."""
+    tx.execute("UPDATE operation SET subject_id = ?, generation = ? WHERE id = ?", (subject_id, generation, operation))
+
+
 def part_of(vm: str, part: str) -> str:
     """The subject for work on a part of a VM that has generations of its own, so that it overtakes nothing else."""
     return f"{vm}/{part}"

@@ -43,6 +43,7 @@ class ReplicaReconciler:
         "replica_set",
         "replica_disk",
         "vm",
+        "vm_nic",
         "vm_migration",
         "member",
         "node_away",

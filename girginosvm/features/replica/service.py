@@ -121,6 +121,13 @@ def require_no_replicas(tx: Tx, row: Row) -> None:
         raise Unavailable("replica-leftover", detail, retry_after_s=5)
 
 
+def require_local_disks(tx: Tx, row: Row, what: str) -> None:
+    """Raise Conflict ``replica-exists``. ``what`` continues "the VM cannot"."""
+    if replica_nodes(tx, row["id"]):
+        hint = f"end the replication for this: girginosvm ha unprepare {row['name']}"
+        raise Conflict("replica-exists", f"VM {row['name']} cannot {what} while its disks are replicated", hint=hint)
+
+
 def free_port(tx: Tx, first: str, second: str) -> int:
     """A port that no replicated VM uses on these nodes."""
     rows = tx.all(

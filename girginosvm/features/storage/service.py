@@ -53,24 +53,34 @@ def retain_disks(tx: Tx, vm: str, name: str, node: str, *, disks_never_created: 
     """Retain the disks of a VM that is deleted. They stay provisioned, and linked clones still need their image,
     until a user deletes or forgets them. Disks in ``disks_never_created`` have no file and are skipped."""
     for disk in tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,)):
-        if disk["n"] in disks_never_created:
-            continue
-        # A VM that was adopted with a retained disk before version 2 has left the disk's row, with the image that it
-        # needs.
-        before = remove_retained_disk(tx, node, disk["path"]) if tx.version > 1 else None
-        image = "" if disk["full_copy"] else disk["image"]
-        tx.insert(
-            "disk_kept",
-            id=tx.new_id(),
-            created_index=tx.index,
-            path=disk["path"],
-            pool=disk["pool"] or (before["pool"] if before else ""),
-            node=node,
-            size_bytes=max(disk["size_bytes"], before["size_bytes"] if before else 0),
-            image=image or (before["image"] if before else ""),
-            vm_name=name,
-            at_ms=tx.log_time_ms,
-        )
+        if disk["n"] not in disks_never_created:
+            _retain_disk(tx, disk, name, node)
+
+
+def release_disk(tx: Tx, vm: Row, disk: Row, *, purge: bool) -> None:
+    """Take a disk from a VM that no longer uses it. It is retained, or with ``purge`` deleted by its node."""
+    tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm["id"], disk["n"]))
+    _retain_disk(tx, disk, vm["name"], vm["node"])
+    tx.execute("UPDATE disk_kept SET deleting = ? WHERE path = ? AND node = ?", (int(purge), disk["path"], vm["node"]))
+
+
+def _retain_disk(tx: Tx, disk: Row, name: str, node: str) -> None:
+    # A VM that was adopted with a retained disk before version 2 has left the disk's row, with the image that it
+    # needs.
+    before = remove_retained_disk(tx, node, disk["path"]) if tx.version > 1 else None
+    image = "" if disk["full_copy"] else disk["image"]
+    tx.insert(
+        "disk_kept",
+        id=tx.new_id(),
+        created_index=tx.index,
+        path=disk["path"],
+        pool=disk["pool"] or (before["pool"] if before else ""),
+        node=node,
+        size_bytes=max(disk["size_bytes"], before["size_bytes"] if before else 0),
+        image=image or (before["image"] if before else ""),
+        vm_name=name,
+        at_ms=tx.log_time_ms,
+    )
 
 
 def remove_retained_disk(tx: Tx, node: str, path: str) -> Row | None:

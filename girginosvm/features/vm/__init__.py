@@ -7,13 +7,13 @@ from girginosvm.features.vm import (
     commands,
     desired_state,
     migrations,
-    node_import,
     placement_preview,
     power,
     queries,
     reports,
     responses,
     service,
+    tasks,
 )
 
 _STATES: Final = {
@@ -51,7 +51,7 @@ MANIFEST: Final = Feature(
         reports.ReportUnmanagedVms,
         reports.ExpireRequest,
         reports.ReportDiskSizes,
-        node_import.ImportVm,
+        tasks.ReportTask,
     ),
     migrations=migrations.MIGRATIONS,
     schema_names={
@@ -75,8 +75,8 @@ MANIFEST: Final = Feature(
         "vm.reboot-asked": "reboot of VM {name} was requested",
         "vm.reboot-asked.reset": "reset of VM {name} was requested",
         "vm.request-expired": "the request to {what} VM {name} expired and was cancelled",
-        "vm.brought": "VM {name} joined the cluster with its node",
         "vm.problem": "VM {name} has a problem: {why}",
+        "vm.task-failed": "{what} of VM {name} failed: {why}",
         "vm.destroyed": "VM {name} was deleted",
         "vm.stray.unknown": "VM {domain} ({power}) was found on {node}, but is not part of the cluster",
         "vm.stray.elsewhere": "the libvirt VM {domain} on {node} ({power}) is a second copy of VM {name} on {other}",

@@ -21,6 +21,7 @@ from girginosvm.features.node.placement_types import PlacementRequest, Placement
 from girginosvm.features.operation import service as operations
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.options import VmOptions, store_options
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
 from girginosvm.features.vm.service import (
     OperationStarted,
@@ -47,6 +48,7 @@ SshKey = Annotated[str, field("", pattern_help=KEY_HELP, pattern=KEY_PATTERN, ma
 # Limits of the encrypted text, which is a third longer than the plain one. Version 1 of the command has the lower one.
 _MAX_USER_DATA_CHARS = 160 * 1024
 _MAX_USER_DATA_CHARS_V1 = 96 * 1024
+_ISO_DISK_GB = 32  # an ISO image does not say how much its system needs
 
 
 @action(
@@ -63,7 +65,8 @@ _MAX_USER_DATA_CHARS_V1 = 96 * 1024
 )
 class CreateVm(Command, frozen=True, kw_only=True):
     """The cluster chooses a node with enough free memory and disk space, unless you name one. That node copies the
-    image if it does not have it yet, creates the disk and starts the VM."""
+    image if it does not have it yet, creates the disk and starts the VM. With an ISO image the disk is empty, 32 GiB
+    unless you name a size, and the VM boots from its drive."""
 
     name: Annotated[
         Name, field("Name of the VM, and host name of the guest. Unique within the project.", form={"group": "what"})
@@ -178,7 +181,12 @@ class CreateVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         check_name_free(tx, self.project, self.name)
         image = images.get_ready_image(tx, self.image)
-        size = disk_bytes(self.disk_gb, images.min_disk_gb(image))
+        is_iso = images.is_iso(image)
+        size = (
+            disk_bytes(self.disk_gb or _ISO_DISK_GB, 1)
+            if is_iso
+            else disk_bytes(self.disk_gb, images.min_disk_gb(image))
+        )
         firmware = firmware_for(self.firmware, image)
         pool = storage.pool_capacity(tx, self.pool)
         placement = self._place(tx, pool, size, firmware)
@@ -219,10 +227,12 @@ class CreateVm(Command, frozen=True, kw_only=True):
             path=disk_path(pool.path, f"{vm}-0", disk_format),
             format=disk_format,
             size_bytes=size,
-            image=self.image,
-            image_format=image["format"],
-            full_copy=int(self.full_copy or disk_format == "raw"),
+            image="" if is_iso else self.image,
+            image_format="" if is_iso else image["format"],
+            full_copy=int(self.full_copy or disk_format == "raw" or is_iso),
         )
+        if is_iso:  # the empty disk cannot boot, so the firmware uses the drive until the system is installed
+            store_options(tx, vm, VmOptions(iso=self.image))
         tx.insert("vm_nic", vm=vm, n=0, network=self.network, mac=nic.mac, address=nic.address, tap=tap_name(vm, 0))
         firewalls.apply_preset_to_new_vm(tx, vm, self.firewall, self.network)
         operation = operations.start(

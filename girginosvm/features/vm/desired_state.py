@@ -7,7 +7,10 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host_types import SEED_SERIAL
 from girginosvm.core.messages import Message
+from girginosvm.features.vm.options import VmOptions
+from girginosvm.state.sqlite import Row
 
 # Older requests to shut down or reboot are not carried out. Long enough for a host to boot or for a switch to be
 # replaced, and short enough that the user still expects the effect.
@@ -28,6 +31,7 @@ class DesiredDisk(msgspec.Struct, frozen=True):
     full_copy: bool = False
     waiting_for: Message | None = None
     is_replicated: bool = False
+    number: int = 0
 
 
 class DesiredNic(msgspec.Struct, frozen=True):
@@ -45,6 +49,7 @@ class DesiredNic(msgspec.Struct, frozen=True):
     address6: str = ""  # what the guest configures, with its prefix length
     gateway6: str = ""
     slaac: bool = False
+    number: int = 0
 
 
 class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +76,11 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
         tuple[int, str], ...
     ] = ()  # disks of an adopted VM without a known size, by number and path
     firewall_revision: int = 0
+    options: VmOptions = VmOptions()
+    iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
+    is_changeable: bool = True  # false at feature level 1
+    task: Row | None = None  # of ``vm_task``
+    memory_files: tuple[str, ...] = ()  # of its snapshots
     requested_ms: int = 0  # log time of the request for this generation; 0: it does not expire
     # The node's last report, since it reports differences only.
     reported_state: str = ""
@@ -80,9 +90,23 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     reported_acceleration: str = ""
     reported_agent: bool = False
     reported_problem: str = ""
+    reported_lacks: str = ""
+
+    def disk(self, number: int) -> DesiredDisk:
+        """The disk with this number."""
+        return next(disk for disk in self.disks if disk.number == number)
+
+    def disk_serial(self, disk: DesiredDisk) -> str:
+        """What the guest sees in /dev/disk/by-id."""
+        return f"{self.id[:8]}-{disk.number}"
+
+    @property
+    def seed_serial(self) -> str:
+        """It shows which seed a running guest has."""
+        return f"{SEED_SERIAL}-{self.options.instance}" if self.options.instance else SEED_SERIAL
 
 
-class ImportedDisk(msgspec.Struct, frozen=True):
+class ImportedDisk(msgspec.Struct, frozen=True, omit_defaults=True):
     """A disk of a VM that joins the cluster with its node. ``pool``: name of its pool; empty: it is in none."""
 
     pool: str
@@ -92,6 +116,7 @@ class ImportedDisk(msgspec.Struct, frozen=True):
     image: str
     image_format: str
     full_copy: bool
+    number: int = 0  # if it differs from its position
 
 
 class ImportedNic(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -104,6 +129,7 @@ class ImportedNic(msgspec.Struct, frozen=True, omit_defaults=True):
     tap: str
     bridge: str
     address6: str = ""
+    number: int = 0  # if it differs from its position
 
 
 def tap_name(vm: str, nic: int) -> str:

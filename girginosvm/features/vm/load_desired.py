@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+from collections import defaultdict
 from functools import lru_cache
 from typing import Any, Final
 
@@ -18,7 +19,9 @@ from girginosvm.features.network.definition import guest_gateway
 from girginosvm.features.network.ipv6 import guest_address
 from girginosvm.features.replica.service import is_device
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
+from girginosvm.features.vm.options import decode_options
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 
 _ON_THIS_NODE: Final = "vm.node = ?"
 _ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
@@ -34,7 +37,13 @@ def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
     return _load(reader, context, _ARRIVING)
 
 
-def _load(reader: Reader, context: NodeContext, condition: str) -> tuple[DesiredVm, ...]:
+def desired_vm(reader: Reader, context: NodeContext, vm: str) -> DesiredVm:
+    """One VM of the context's node."""
+    return _load(reader, context, "vm.id = ?", vm)[0]
+
+
+def _load(reader: Reader, context: NodeContext, condition: str, value: str = "") -> tuple[DesiredVm, ...]:
+    value = value or context.node
     rows = reader.all(
         "SELECT vm.*, ifnull(f.state, '') AS f_state, ifnull(f.reason, '') AS f_reason, "
         "ifnull(f.generation, 0) AS f_generation, ifnull(f.reboots, 0) AS f_reboots, "
@@ -42,7 +51,7 @@ def _load(reader: Reader, context: NodeContext, condition: str) -> tuple[Desired
         "ifnull(f.problem, '') AS f_problem, ifnull((SELECT max(created_at_ms) FROM operation o "
         "WHERE o.subject_id = vm.id AND o.generation = vm.generation), 1) AS asked_ms "
         f"FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE {condition} ORDER BY vm.id",
-        (context.node,),
+        (value,),
     )
     # Disks of adopted VMs are outside all pools. They are never created or deleted.
     disks = _group_by_vm(
@@ -56,29 +65,54 @@ def _load(reader: Reader, context: NodeContext, condition: str) -> tuple[Desired
             "LEFT JOIN image ON image.id = vm_disk.image "
             "LEFT JOIN image_copy c ON c.image = vm_disk.image AND c.node = ? "
             f"WHERE {condition} AND vm_disk.pool <> '' ORDER BY vm_disk.vm, vm_disk.n",
-            (context.node, context.node),
+            (context.node, value),
         )
     )
-    nics = _group_by_vm(sorted(networks.interfaces(reader, condition, context.node), key=lambda nic: nic["n"]))
-    revisions = firewalls.revisions(reader, condition, context.node)
+    nics = _group_by_vm(sorted(networks.interfaces(reader, condition, value), key=lambda nic: nic["n"]))
+    revisions = firewalls.revisions(reader, condition, value)
     image_directory = str(context.image_path(""))
     unmeasured = _group_by_vm(
         reader.all(
             "SELECT vm_disk.vm, n, path FROM vm JOIN vm_disk ON vm_disk.vm = vm.id "
             f"WHERE {condition} AND adopted = 1 AND size_bytes = 0 ORDER BY vm_disk.vm, n",
-            (context.node,),
+            (value,),
         )
     )
     if reader.level < 2:  # there are no commands yet to withdraw a request or to report the size of a disk
         rows, unmeasured = [{**row, "asked_ms": 0} for row in rows], {}
+    extras = _extras(reader, context, condition, value) if reader.level > 1 else {}
     return tuple(
         msgspec.structs.replace(
             _desired_vm(row, disks.get(row["id"], []), nics.get(row["id"], []), context, image_directory),
             firewall_revision=revisions.get(row["id"], 0),
             unmeasured_disks=tuple((disk["n"], disk["path"]) for disk in unmeasured.get(row["id"], [])),
+            is_changeable=reader.level > 1,
+            **extras.get(row["id"], {}),
         )
         for row in rows
     )
+
+
+def _extras(reader: Reader, context: NodeContext, condition: str, value: str) -> dict[str, dict[str, Any]]:
+    """The fields that few VMs have, by VM id."""
+
+    def rows_of(table: str) -> list[Row]:
+        sql = f"SELECT part.* FROM vm JOIN {table} part ON part.vm = vm.id WHERE {condition} ORDER BY vm.id"
+        return reader.all(sql, (value,))
+
+    extras: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    for row in rows_of("vm_task"):
+        extras[row["vm"]]["task"] = row
+    for row in rows_of("vm_restart"):
+        extras[row["vm"]]["reported_lacks"] = row["lacks"]
+    for row in rows_of("vm_option"):
+        options = extras[row["vm"]]["options"] = decode_options(row["options"])
+        if options.iso and not images.local_file(reader, options.iso, context.node):
+            name = images.get_image(reader, options.iso)["name"]
+            extras[row["vm"]]["iso_waiting_for"] = message("step.image-mirror", image=name)
+    for vm, rows in _group_by_vm([row for row in rows_of("snapshot") if row["memory_path"]]).items():
+        extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
+    return extras
 
 
 def desired_generation(reader: Reader, vm: str, node: str) -> int:
@@ -142,6 +176,7 @@ def _disk(row: dict[str, Any], context: NodeContext, image_directory: str) -> De
         full_copy=bool(row["full_copy"]),
         waiting_for=_image_wait(row),
         is_replicated=is_device(row["path"]),
+        number=row["n"],
     )
 
 
@@ -176,6 +211,7 @@ def _nic(row: dict[str, Any]) -> DesiredNic:
         address6=f"{guest_address(row['address6'])}/{prefix6}" if row["address6"] else "",
         gateway6=row["gateway6"],
         slaac=bool(row["slaac"]),
+        number=row["n"],
         dns=tuple(msgspec.json.decode(row["dns"])),
     )
 

@@ -174,4 +174,21 @@ END;
 """,
         level=2,
     ),
+    # vm_restart: VMs whose running guest lacks a part of their desired state, as their node reports it.
+    Migration(
+        10,
+        """
+CREATE TABLE vm_task (
+  vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER vm_parts_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM vm_task WHERE vm = old.id;
+  DELETE FROM vm_option WHERE vm = old.id;
+  DELETE FROM vm_restart WHERE vm = old.id;
+END;
+""",
+        level=2,
+    ),
 )

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, PowerState
+from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, PowerState, drive_serial
 from girginosvm.core.messages import Message, message
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
 
@@ -166,7 +166,7 @@ def _pending_image(desired: DesiredVm, observed: ObservedVm) -> Message | None:
     if desired.reported_generation:
         return None
     missing = [disk for disk in desired.disks if disk.path not in observed.volumes]
-    return next((disk.waiting_for for disk in missing if disk.waiting_for), None)
+    return next((disk.waiting_for for disk in missing if disk.waiting_for), desired.iso_waiting_for)
 
 
 def _pending_replica(desired: DesiredVm, observed: ObservedVm) -> Message | None:
@@ -228,7 +228,21 @@ def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return resume
     if not _reboot_is_due(desired, domain):
         return (*resume, Done())
+    if guest_lacks(desired, domain) and not _is_expired(desired, observed):  # only a new QEMU has the changes
+        return (PowerOff("it is reset"), Done()) if desired.reboot_force else _plan_shutdown(desired, observed)
     return (*resume, Expire() if _is_expired(desired, observed) else Reboot(desired.reboot_force), Done())
+
+
+def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
+    """What a running guest gets only at its next start: ``devices``, ``size`` (also its firmware), or nothing."""
+    if desired.adopted or domain is None or not _has_guest(domain):
+        return ""
+    serials = {desired.seed_serial, *map(desired.disk_serial, desired.disks)}
+    serials |= {drive_serial(boots_iso=desired.options.boots_iso)} if desired.options.iso else set()
+    if serials - {disk.serial for disk in domain.disks} or {n.mac for n in desired.nics} - {n.mac for n in domain.nics}:
+        return "devices"
+    size = (desired.vcpu, desired.memory_bytes, desired.firmware)
+    return "size" if size != (domain.vcpu, domain.memory_bytes, domain.firmware) else ""
 
 
 def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomain) -> tuple[Step, ...]:
@@ -348,4 +362,4 @@ def disks_never_created(desired: DesiredVm, observed: ObservedVm) -> tuple[int, 
     before, a missing disk may return with its pool, and is not in the list."""
     if not desired.deletion or desired.reported_generation:
         return ()
-    return tuple(number for number, disk in enumerate(desired.disks) if disk.path not in observed.volumes)
+    return tuple(disk.number for disk in desired.disks if disk.path not in observed.volumes)

@@ -8,13 +8,16 @@ from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.units import GIB, MIB
+from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import shown_text
 from girginosvm.features.operation.queries import to_response as operation_to_response
 from girginosvm.features.operation.responses import ErrorInfo, Operation
+from girginosvm.features.operation.service import part_of
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
+from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -254,10 +257,15 @@ class ShowVm(Query, frozen=True, kw_only=True):
         if row is None:
             raise NotFound("vm-missing", f"there is no VM {self.vm}")
         details = reader.one("SELECT * FROM vm WHERE id = ?", (self.vm,)) or {}
+        options = get_options(reader, self.vm)
         return VmDetail(
             **_vm_fields(row, overlay),
             disks=_disks(reader, self.vm),
             nics=_nics(reader, self.vm),
+            limits=options.limits,
+            iso=options.iso and images.get_image(reader, options.iso)["name"],
+            boot="iso" if options.boots_iso else "disk",
+            restart_needed=reader.level > 1 and bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),
             ssh_keys=msgspec.json.decode(details["ssh_keys"]),
             notes=details["notes"],
             anti_affinity=details["anti_affinity"],
@@ -276,6 +284,7 @@ def _disks(reader: Reader, vm: str) -> list[Disk]:
     )
     return [
         Disk(
+            row["n"],
             row["path"],
             row["pool_name"] or "",
             row["size_bytes"] // GIB,
@@ -296,6 +305,7 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
     ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", vm)}
     return [
         Nic(
+            row["n"],
             row["mac"],
             row["network_name"] or "",
             row["on_bridge"],
@@ -311,8 +321,9 @@ def _operations(reader: Reader, vm: str) -> list[Operation]:
     """The last 20 operations, newest first."""
     rows = reader.all(
         "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node "
-        "WHERE subject_id = ? ORDER BY operation.created_index DESC, operation.id LIMIT 20",
-        (vm,),
+        "WHERE subject_id = ? OR subject_id BETWEEN ? AND ? "
+        "ORDER BY operation.created_index DESC, operation.id LIMIT 20",
+        (vm, part_of(vm, "task"), part_of(vm, "task~")),
     )
     return [operation_to_response(row) for row in rows]
 

@@ -28,6 +28,8 @@ from girginosvm.features.vm.report_diff import build_report, has_changed
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm, split_report
 from girginosvm.features.vm.serial_log import remove_orphaned_logs, rotate
 from girginosvm.features.vm.step_runner import StepRunner
+from girginosvm.features.vm.task_runner import TaskRunner
+from girginosvm.features.vm.tasks import decode_task
 from girginosvm.features.work_queue import WorkQueue
 
 # A serial port writes a few MiB in this time at most.
@@ -58,7 +60,7 @@ class _LocalState(msgspec.Struct):
 
     shutdown_generation: int = 0  # the generation in which the guest was asked to shut down
     shutdown_sent_ms: int = 0  # when it was asked last
-    seed_written: bool = False
+    seed: object = None  # what the seed was written from
     files_removed: bool = False
     step: str = ""  # the last step that was reported
     failed_generation: int = 0  # the last generation that was reported as failed
@@ -78,16 +80,31 @@ def _pools(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
     return {pools.get(disk.path) or os.path.dirname(disk.path) for disk in domain.disks if not disk.read_only}
 
 
+def _seed_inputs(vm: DesiredVm) -> object:
+    return vm.options.instance, vm.name, [nic.mac for nic in vm.nics]
+
+
 class VmReconciler:
     """Reads desired and observed state again in every round."""
 
     name = "vm"
-    watched_tables = ("vm", "vm_disk", "vm_nic", "network", "pool", "image_copy", "vm_migration", "vm_leftover")
+    watched_tables = (
+        "vm",
+        "vm_disk",
+        "vm_nic",
+        "network",
+        "pool",
+        "image_copy",
+        "vm_migration",
+        "vm_leftover",
+        "vm_task",
+    )
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._step_runner = StepRunner(context)
+        self._task_runner = TaskRunner(context, self._step_runner)
         self._acceleration_known = False
         self._generations: dict[str, int] = {}
         self._local_states: dict[str, _LocalState] = {}
@@ -211,6 +228,10 @@ class VmReconciler:
         """Start the steps that a VM needs, or report its state. Returns the seconds until the next check."""
         state = self._local_state(vm)
         observed = self._observed_vm(vm, state, host)
+        if vm.task is not None:
+            if decode_task(vm.task).has_runner:
+                queue.submit(vm.id, partial(self._task_runner.run, vm))
+            return None
         # Without a quorum the database does not have the newest generation that was reached.
         generation = max(vm.reported_generation, state.done_generation)
         steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)
@@ -249,7 +270,7 @@ class VmReconciler:
             volumes=host.volumes,
             bridges=host.bridges,
             filtered_taps=host.filtered_taps,
-            seed_written=state.seed_written,
+            seed_written=state.seed == _seed_inputs(vm),
             files_removed=state.files_removed,
             now_ms=self._context.log_clock.now_ms(),
             shutdown_sent_ms=state.shutdown_sent_ms if state.shutdown_generation == vm.generation else None,
@@ -350,7 +371,7 @@ class VmReconciler:
             await self._step_runner.run(vm, step)
         match step:
             case plans.EnsureSeed():
-                state.seed_written = True
+                state.seed = _seed_inputs(vm)
             case plans.Shutdown():
                 state.shutdown_generation = vm.generation
                 state.shutdown_sent_ms = self._context.log_clock.now_ms()

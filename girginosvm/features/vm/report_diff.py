@@ -8,6 +8,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.host_types import ObservedDomain, PowerState
 from girginosvm.core.messages import message
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.plan import guest_lacks
 from girginosvm.features.vm.reports import ReportVm
 
 # After these errors the request is still pending: the host has not refused it.
@@ -43,6 +44,7 @@ def build_report(
         problem_code=problem.code if problem else "",
         failed_generation=vm.generation if problem and not is_transient else 0,
         disks_never_created=disks_never_created,
+        lacks=guest_lacks(vm, domain) if vm.is_changeable else "",
     )
 
 
@@ -56,6 +58,7 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
         vm.reported_acceleration,
         vm.reported_agent,
         vm.reported_problem,
+        vm.reported_lacks,
     )
     now = (
         report.state,
@@ -65,5 +68,6 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
         report.acceleration,
         report.agent,
         report.problem,
+        report.lacks,
     )
     return now != before or bool(report.step and report.step != last_step)

@@ -58,6 +58,7 @@ class ReportVm(
     disks_never_created: Annotated[
         tuple[int, ...], field("Numbers of the disks that were never created, for a deleted VM.", max_length=64)
     ] = ()
+    lacks: Annotated[str, field("What the guest gets at its next start: devices or size.", max_length=16, since=2)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -86,6 +87,10 @@ class ReportVm(
                 tx.log_time_ms,
             ),
         )
+        if self.lacks:
+            tx.execute("INSERT OR REPLACE INTO vm_restart VALUES (?, ?)", (self.vm, self.lacks))
+        elif tx.level > 1:
+            tx.execute("DELETE FROM vm_restart WHERE vm = ?", (self.vm,))
         if before is None or before["state"] != self.state:
             code = f"vm.{self.state}" if self.reason else f"vm.{self.state}.bare"
             tx.event(f"vm.{self.state}", "vm", self.vm, event_text(code, name=row["name"], reason=self.reason))

@@ -4,12 +4,14 @@ from typing import Literal
 
 import msgspec
 
+from girginosvm.core.host_types import Limits
 from girginosvm.features.operation.responses import ErrorInfo, Operation
 
 
 class Disk(msgspec.Struct, frozen=True):
     """A disk of a VM."""
 
+    number: int
     path: str
     pool: str
     size_gb: int
@@ -21,6 +23,7 @@ class Disk(msgspec.Struct, frozen=True):
 class Nic(msgspec.Struct, frozen=True):
     """A network interface of a VM."""
 
+    number: int
     mac: str
     network: str
     bridge: str
@@ -92,10 +95,15 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VmDetail(Vm, frozen=True, kw_only=True):
-    """A VM with its disks, network interfaces, placement and latest operations."""
+    """A VM with its disks, network interfaces, placement and latest operations. ``restart_needed``: the guest gets a
+    change only with a reboot by girginosvm, or at its next start."""
 
     disks: list[Disk]
     nics: list[Nic]
+    limits: Limits
+    iso: str
+    boot: Literal["disk", "iso"]
+    restart_needed: bool
     ssh_keys: list[str]
     notes: str
     anti_affinity: str

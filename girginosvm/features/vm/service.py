@@ -15,7 +15,7 @@ from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
-def get_vm(tx: Tx, vm: str, *, allow_deleting: bool = True) -> Row:
+def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Row:
     """The row of a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
     row = tx.one("SELECT * FROM vm WHERE id = ?", (vm,))
     if row is None:

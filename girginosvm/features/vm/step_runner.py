@@ -9,7 +9,9 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
+from girginosvm.core.vm_types import SnapshotSpec
 from girginosvm.features.context import NodeContext
+from girginosvm.features.image import service as images
 from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm import serial_log
 from girginosvm.features.vm.cloud_init import network_config
@@ -17,6 +19,12 @@ from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 
 # Copies share the host's disk, so more of them at once are not done sooner.
 _MAX_FULL_COPIES: Final = 2
+
+
+def disk_spec(vm: DesiredVm, disk: DesiredDisk) -> DiskSpec:
+    """The seed is ``vdb``, between the first disk and the others."""
+    letter = chr(ord("b") + disk.number) if disk.number else "a"
+    return DiskSpec(disk.path, disk.format, f"vd{letter}", serial=vm.disk_serial(disk))
 
 
 class StepRunner:
@@ -89,6 +97,9 @@ class StepRunner:
     async def _remove_files(self, vm: DesiredVm, disks: tuple[str, ...]) -> None:
         for path in disks:
             await self._context.host.volumes.remove(path)
+        for path in vm.memory_files:
+            spec = SnapshotSpec(vm=vm.id, id="", disks=(), memory_path=path)
+            await self._context.host.snapshots.delete(spec)
         await self._context.host.seeds.remove(str(self._context.seed_path(vm.id)))
         serial_log.remove(self._context.serial_log_path(vm.id))
         for kind in ("vnc", "serial"):  # QEMU leaves its sockets behind when it is killed
@@ -102,21 +113,14 @@ class StepRunner:
             ssh_keys=vm.ssh_keys,
             user_data=self._context.decrypt(vm.user_data),
             network_config=network_config(vm.nics, self._context.host.facts.name_servers()),
+            instance=vm.options.instance,
+            network_only=vm.options.network_only,
         )
 
     def domain_spec(self, vm: DesiredVm) -> DomainSpec:
         """What libvirt needs to define the VM."""
-        disks = [
-            DiskSpec(disk.path, disk.format, f"vd{chr(ord('a') + n)}", serial=f"{vm.id[:8]}-{n}")
-            for n, disk in enumerate(vm.disks)
-        ]
-        seed = DiskSpec(
-            str(self._context.seed_path(vm.id)),
-            "raw",
-            f"vd{chr(ord('a') + len(disks))}",
-            serial="cidata",
-            read_only=True,
-        )
+        seed = DiskSpec(str(self._context.seed_path(vm.id)), "raw", "vdb", serial=vm.seed_serial, read_only=True)
+        iso = vm.options.iso and str(self._context.image_path(images.file_name(vm.options.iso, "qcow2")))
         return DomainSpec(
             id=vm.id,
             name=vm.name,
@@ -125,7 +129,7 @@ class StepRunner:
             memory_bytes=vm.memory_bytes,
             firmware=Firmware(vm.firmware),
             acceleration=self.acceleration,
-            disks=(*disks, seed),
+            disks=(*(disk_spec(vm, disk) for disk in vm.disks), seed),
             nics=tuple(
                 NicSpec(nic.mac, nic.bridge, nic.tap, tuple(filter(None, (nic.address, nic.assigned6))), nic.mtu)
                 for nic in vm.nics
@@ -134,4 +138,7 @@ class StepRunner:
             serial_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.serial")),
             vnc_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.vnc")),
             title=vm.name,
+            limits=vm.options.limits,
+            iso=iso,
+            boots_iso=vm.options.boots_iso,
         )

@@ -46,7 +46,7 @@ def _defined_domain(spec: DomainSpec, name: str, reboots: int = 0) -> ObservedDo
         memory_bytes=spec.memory_bytes,
         acceleration=spec.acceleration,
         firmware=spec.firmware,
-        disks=spec.disks,
+        disks=(*spec.disks, *spec.drives),
         nics=tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics),
     )
 
@@ -231,6 +231,37 @@ class FakeDomains:
             record.power, record.reason = PowerState.PAUSED, "user"
             domains[spec.vm] = msgspec.to_builtins(record)
         self._emit(spec.vm, "suspended")
+
+    # For the drivers that work on a single VM:
+
+    def has_guest(self, vm: str) -> bool:
+        """Return whether the VM is running or paused."""
+        record = _lookup(self._state.section("domains"), vm)
+        return record is not None and record.live is not None
+
+    def require_running(self, vm: str) -> None:
+        """Raise HostError ``domain-off``."""
+        if not self.has_guest(vm):
+            raise HostError("domain-off", "the VM is not running")
+
+    def update_devices(self, spec: DomainSpec) -> None:
+        """Give a running VM other disks and interfaces. It keeps its seed and its drive."""
+        with self._state.edit("domains") as domains:
+            record = _lookup(domains, spec.id)
+            if record is None or record.live is None:
+                return
+            wanted = _defined_domain(spec, record.live.name)
+            kept = (disk for disk in record.live.disks if disk.read_only)
+            disks = (*(disk for disk in wanted.disks if not disk.read_only), *kept)
+            record.live = msgspec.structs.replace(record.live, disks=disks, nics=wanted.nics)
+            domains[spec.id] = msgspec.to_builtins(record)
+
+    def restore_paused(self, vm: str) -> None:
+        """Give a stopped VM a paused guest."""
+        with self._state.edit("domains") as domains:
+            record = _require_domain(domains, vm)
+            record.live, record.power, record.reason = record.defined, PowerState.PAUSED, "user"
+            domains[vm] = msgspec.to_builtins(record)
 
     # For tests: changes from outside.
 

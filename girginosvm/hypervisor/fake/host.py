@@ -20,6 +20,7 @@ from girginosvm.hypervisor.drivers import (
     Volumes,
 )
 from girginosvm.hypervisor.failpoints import with_failpoints
+from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
@@ -28,8 +29,10 @@ from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, FakeSnapshots, FakeUsage
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.storage.image_store import ImageStore
+from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
 
 
 class FakeHost:
@@ -52,6 +55,11 @@ class FakeHost:
         self.routing: Routing = with_failpoints(FakeRouting(self.state), "routing")
         self.neighbours: Neighbours = with_failpoints(FakeNeighbours(self.state), "neighbours")
         self.facts: Facts = with_failpoints(FakeFacts(self.state), "facts")
+        self.consoles: Consoles = with_failpoints(FakeConsoles(domains), "consoles")
+        self.devices: Devices = with_failpoints(FakeDevices(self.state, domains), "devices")
+        self.snapshots: Snapshots = with_failpoints(FakeSnapshots(self.state, domains), "snapshots")
+        self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
+        self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
 
     async def close(self) -> None:
         """Stop listening for migrations and leases."""

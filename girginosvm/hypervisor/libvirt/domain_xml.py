@@ -20,6 +20,7 @@ from girginosvm.core.host_types import (
     DiskSpec,
     DomainSpec,
     Firmware,
+    Limits,
     NicSpec,
     ObservedDomain,
     ObservedNic,
@@ -32,6 +33,8 @@ _TAG: Final = f"{{{METADATA_URI}}}machine"
 AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
 _UNITS: Final = {"b": 1, "bytes": 1, "KiB": 1 << 10, "k": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
 _DOMAIN_TYPES: Final = {Acceleration.KVM: "kvm", Acceleration.TCG: "qemu"}
+_SPARE_PORTS: Final = 4  # for devices that are added while the VM runs; each one makes the boot longer
+_FIXED_DEVICES: Final = 4  # USB, the channel of the guest agent, balloon, random numbers
 _MAX_TAP_BYTES: Final = 15  # IFNAMSIZ - 1
 # Options of a disk by the beginning of its path. DRBD fails only while no copy is usable, and a guest that saw the
 # error would make its file system read-only.
@@ -159,7 +162,8 @@ def _add_platform(root: ET.Element, spec: DomainSpec, machine: str) -> None:
         features = _add(boot, "firmware")
         _add(features, "feature", enabled="no", name="enrolled-keys")
         _add(features, "feature", enabled="no", name="secure-boot")
-    _add(boot, "boot", dev="hd")
+    for device in ("cdrom", "hd") if spec.boots_iso else ("hd", "cdrom") if spec.iso else ("hd",):
+        _add(boot, "boot", dev=device)
     features = _add(root, "features")
     _add(features, "acpi")
     _add(features, "apic")
@@ -181,10 +185,15 @@ def _add_platform(root: ET.Element, spec: DomainSpec, machine: str) -> None:
 
 def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     for disk in spec.disks:
-        _add_disk(devices, disk)
+        _limit_disk(_add_disk(devices, disk), Limits() if disk.read_only else spec.limits)
+    for drive in spec.drives:
+        _add_disk(devices, drive).set("device", "cdrom")
     _add(devices, "controller", type="usb", model="qemu-xhci")
+    _add(devices, "controller", type="pci", index=0, model="pcie-root")
+    for index in range(len(spec.disks) + len(spec.nics) + _FIXED_DEVICES + _SPARE_PORTS):
+        _add(devices, "controller", type="pci", index=index + 1, model="pcie-root-port")
     for nic in spec.nics:
-        _add_nic(devices, nic)
+        _add_nic(devices, nic, spec.limits)
     serial = _add(devices, "serial", type="unix")
     _add(serial, "source", mode="bind", path=spec.serial_socket)
     _add(serial, "log", file=spec.serial_log, append="on")
@@ -229,7 +238,7 @@ def set_disk_path(disk: ET.Element, path: str) -> None:
                 del driver.attrib[name]
 
 
-def _add_disk(devices: ET.Element, spec: DiskSpec) -> None:
+def _add_disk(devices: ET.Element, spec: DiskSpec) -> ET.Element:
     disk = _add(devices, "disk", type="file", device="disk")
     driver = _add(disk, "driver", name="qemu", type=spec.format)
     if not spec.read_only:
@@ -242,9 +251,27 @@ def _add_disk(devices: ET.Element, spec: DiskSpec) -> None:
         _add(disk, "readonly")
     if spec.serial:
         _add(disk, "serial", spec.serial)
+    return disk
 
 
-def _add_nic(devices: ET.Element, spec: NicSpec) -> None:
+def disk_limits(limits: Limits) -> dict[str, int]:
+    """Return the values of a disk's ``iotune``."""
+    return {"total_iops_sec": limits.disk_iops, "total_bytes_sec": limits.disk_mib_s << 20}
+
+
+def network_limit(limits: Limits) -> dict[str, int]:
+    """Return the values for each direction of an interface. tc takes the rate in units of 1,000 bytes."""
+    return {"average": limits.network_mbit_s * 125}
+
+
+def _limit_disk(disk: ET.Element, limits: Limits) -> None:
+    if values := {name: value for name, value in disk_limits(limits).items() if value}:
+        tuning = _add(disk, "iotune")
+        for name, value in values.items():
+            _add(tuning, name, str(value))
+
+
+def _add_nic(devices: ET.Element, spec: NicSpec, limits: Limits) -> None:
     if not 0 < len(spec.tap.encode()) <= _MAX_TAP_BYTES or spec.tap.startswith(("vnet", "vif", "macvtap")):
         raise HostError("domain-unwritable", f"{spec.tap!r} is not a valid name for a network interface of a VM")
     nic = _add(devices, "interface", type="bridge")
@@ -254,6 +281,10 @@ def _add_nic(devices: ET.Element, spec: NicSpec) -> None:
     _add(nic, "model", type="virtio")
     if spec.mtu != 1500:
         _add(nic, "mtu", size=spec.mtu)
+    if limits.network_mbit_s:
+        bandwidth = _add(nic, "bandwidth")
+        for direction in ("inbound", "outbound"):
+            _add(bandwidth, direction, None, **network_limit(limits))
 
 
 def parse_domain(

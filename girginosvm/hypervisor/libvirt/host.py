@@ -25,9 +25,14 @@ from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.consoles import LibvirtConsoles
+from girginosvm.hypervisor.libvirt.devices import LibvirtDevices
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 from girginosvm.hypervisor.libvirt.facts import LibvirtFacts
+from girginosvm.hypervisor.libvirt.guest_agents import LibvirtGuestAgents
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
+from girginosvm.hypervisor.libvirt.snapshots import LibvirtSnapshots
+from girginosvm.hypervisor.libvirt.usage import LibvirtUsage
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.neighbours import HostNeighbours
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
@@ -35,6 +40,7 @@ from girginosvm.hypervisor.net.routing import KernelRouting
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
+from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
 
 
 class LibvirtHost:
@@ -65,6 +71,11 @@ class LibvirtHost:
         self.routing: Routing = with_failpoints(KernelRouting(), "routing")
         self.neighbours: Neighbours = with_failpoints(HostNeighbours(), "neighbours")
         self.facts: Facts = with_failpoints(LibvirtFacts(self._observer, runtime_dir, node_name=node_name), "facts")
+        self.consoles: Consoles = with_failpoints(LibvirtConsoles(self._connection), "consoles")
+        self.devices: Devices = with_failpoints(LibvirtDevices(self._connection), "devices")
+        self.snapshots: Snapshots = with_failpoints(LibvirtSnapshots(self._connection), "snapshots")
+        self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")
+        self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
 
     async def close(self) -> None:
         """Close the connections to libvirt."""

@@ -38,6 +38,20 @@ def require_domain(connection: Any, vm: str) -> Any:
     return domain
 
 
+def find_running(connection: Any, vm: str) -> Any | None:
+    """Return the domain with this id if it has a guest, running or paused."""
+    domain = find_domain(connection, vm)
+    return domain if domain is not None and domain.isActive() else None
+
+
+def require_running(connection: Any, vm: str) -> Any:
+    """The same. Raises HostError ``domain-off``."""
+    domain = find_running(connection, vm)
+    if domain is None:
+        raise HostError("domain-off", "the VM is not running")
+    return domain
+
+
 def metadata_of(domain: Any) -> DomainMetadata | None:
     """Return our metadata from the persistent definition, None for an unmanaged domain."""
     flags = libvirt.VIR_DOMAIN_AFFECT_CONFIG if domain.isPersistent() else libvirt.VIR_DOMAIN_AFFECT_CURRENT

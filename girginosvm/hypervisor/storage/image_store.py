@@ -10,7 +10,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, TypeVar
 
 from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError, Invalid, disk_error
@@ -27,6 +27,7 @@ _CHUNK_BYTES: Final = 1024 * 1024
 _SUFFIXES: Final = ("qcow2", "raw", "qcow2.part", "raw.part")
 _THREADS: Final = 4
 _RANGE_NOT_SATISFIABLE: Final = 416
+ResultT = TypeVar("ResultT")
 Progress = Callable[[int, int], None]
 Check = Callable[[Path], Awaitable[None]]
 CheckCancelled = Callable[[], None]  # raises when the caller was cancelled
@@ -50,6 +51,24 @@ class ImageStore:
         self._trusted = trusted
         self._check = check
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="images")
+
+    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> bool:
+        """See ``Images``. Without ``check`` there is no qemu-img, and ``inspect`` refuses other formats."""
+
+        def unpack(check_cancelled: CheckCancelled) -> str:
+            def on_growth(size: int) -> None:
+                check_cancelled()
+                check_growth(size)
+
+            image_conversion.unpack(path, on_growth)
+            return image_conversion.detect_format(path)
+
+        from girginosvm.hypervisor.storage import image_conversion  # most nodes never get an upload
+
+        kind = await self._cancellable(unpack)
+        if kind != "qcow2" and self._check is not None:
+            await image_conversion.convert_to_qcow2(path, kind, max_bytes)
+        return kind == "iso"
 
     async def inspect(self, path: Path) -> ImageFacts:
         """Check an image file and return its format, sizes and SHA-256."""
@@ -124,7 +143,7 @@ class ImageStore:
             file.unlink(missing_ok=True)
         return tuple(map(str, (*removed, *uploads)))
 
-    async def _cancellable(self, work: Callable[[CheckCancelled], ImageFacts]) -> ImageFacts:
+    async def _cancellable(self, work: Callable[[CheckCancelled], ResultT]) -> ResultT:
         stop = threading.Event()
 
         def check_cancelled() -> None:

@@ -22,7 +22,7 @@ _BACKING_NAME: Final = 0xE2792ACA
 _DATA_FILE: Final = 0x44415441
 _FEATURE_DIRTY, _FEATURE_CORRUPT, _FEATURE_DATA, _FEATURE_ZSTD, _FEATURE_EXTL2 = 1, 2, 4, 8, 16
 _KNOWN_INCOMPATIBLE: Final = _FEATURE_ZSTD | _FEATURE_EXTL2
-# First bytes of other formats, to name them in the error. They are never converted.
+# First bytes of other formats, to name them in the error. Only uploads are converted.
 _OTHER_FORMATS: Final = {
     b"KDMV": "VMDK",
     b"COWD": "VMDK",

@@ -10,7 +10,9 @@ import os
 import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.host_types import DiskSpec
@@ -52,7 +54,12 @@ def _require_success(result: ProcessResult) -> None:
 
 
 async def convert(
-    source: DiskSpec, target: DiskSpec, *, bandwidth_mib_s: int, on_progress: Callable[[float], None]
+    source: DiskSpec,
+    target: DiskSpec,
+    *,
+    snapshot: str = "",
+    bandwidth_mib_s: int = 0,
+    on_progress: Callable[[float], None] = lambda percent: None,
 ) -> None:
     """Copy a disk, with all that it has from a backing file, over an existing one, and flush it. Calls ``on_progress``
     with the percentage. Raises HostError ``program-failed``, for example when the target is missing or too small."""
@@ -62,8 +69,9 @@ async def convert(
             on_progress(float(percentages[-1]))
 
     limit = ("-r", f"{bandwidth_mib_s}M") if bandwidth_mib_s else ()
+    state = ("-U", "-l", f"snapshot.name={snapshot}") if snapshot else ()  # a running VM does not change a snapshot
     # -n: the target exists; -t writeback: with flushes, unlike the default
-    options = ("-p", "-n", "-t", "writeback", *limit, "-f", source.format, "-O", target.format)
+    options = ("-p", "-n", "-t", "writeback", *limit, *state, "-f", source.format, "-O", target.format)
     result = await _run_limited(
         *("convert", *options, source.path, target.path),
         timeout_s=_CONVERT_TIMEOUT_S,
@@ -71,6 +79,29 @@ async def convert(
         on_output=report,
     )
     _require_success(result)
+
+
+async def change_disk(*arguments: str) -> None:
+    """Run a command that changes the tables of a VM's disk."""
+    await qemu_img(*arguments, writes_bytes=_LARGEST_FILE_BYTES, timeout_s=_CONVERT_TIMEOUT_S)
+
+
+def qcow2_options(path: str) -> tuple[str, ...]:
+    """Name a file and its format for ``snapshot``, which has no option -f."""
+    return "--image-opts", f"driver=qcow2,file.filename={path.replace(',', ',,')}"
+
+
+async def describe(path: str, disk_format: str) -> dict[str, Any]:
+    """Return what ``qemu-img info`` says. It does not open a backing file."""
+    arguments = ("info", "-U", "--output=json", "-f", disk_format, path)
+    result = await _run_limited(*arguments, timeout_s=_DEFAULT_TIMEOUT_S, writes_bytes=MIB)
+    _require_success(result)
+    return msgspec.json.decode(result.out, type=dict[str, Any])
+
+
+async def list_snapshots(path: str) -> list[str]:
+    """Return the names of the snapshots in a qcow2 file."""
+    return [snapshot["name"] for snapshot in (await describe(path, "qcow2")).get("snapshots", ())]
 
 
 async def check(path: Path) -> None:

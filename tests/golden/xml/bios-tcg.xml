@@ -42,6 +42,18 @@
       <readonly />
     </disk>
     <controller type="usb" model="qemu-xhci" />
+    <controller type="pci" index="0" model="pcie-root" />
+    <controller type="pci" index="1" model="pcie-root-port" />
+    <controller type="pci" index="2" model="pcie-root-port" />
+    <controller type="pci" index="3" model="pcie-root-port" />
+    <controller type="pci" index="4" model="pcie-root-port" />
+    <controller type="pci" index="5" model="pcie-root-port" />
+    <controller type="pci" index="6" model="pcie-root-port" />
+    <controller type="pci" index="7" model="pcie-root-port" />
+    <controller type="pci" index="8" model="pcie-root-port" />
+    <controller type="pci" index="9" model="pcie-root-port" />
+    <controller type="pci" index="10" model="pcie-root-port" />
+    <controller type="pci" index="11" model="pcie-root-port" />
     <interface type="bridge">
       <mac address="52:54:00:00:00:01" />
       <source bridge="br-vsw" />

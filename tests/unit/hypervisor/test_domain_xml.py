@@ -1,5 +1,6 @@
 """The XML of a machine: golden texts, libvirt's own schema, hostile input."""
 
+import os
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
@@ -61,6 +62,8 @@ def _is_valid(text: str) -> bool:
 
 @pytest.mark.parametrize("name", SPECS)
 def test_domain_xml_matches_golden(name: str) -> None:
+    if os.environ.get("GOLDEN") == "write":
+        (_GOLDEN / f"{name}.xml").write_text(domain_xml(SPECS[name]), encoding="utf-8")
     assert domain_xml(SPECS[name]) == (_GOLDEN / f"{name}.xml").read_text(encoding="utf-8")
 
 

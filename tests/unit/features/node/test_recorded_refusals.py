@@ -29,8 +29,8 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
-from girginosvm.features.vm.node_import import ImportVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
+from girginosvm.features.vm_import.commands import ImportVm
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
 

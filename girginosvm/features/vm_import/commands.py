@@ -18,7 +18,10 @@ from girginosvm.features.network.ipv6 import assign_ipv6
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
+from girginosvm.features.schedule.service import ImportedSchedule, insert_schedule, schedules_of
+from girginosvm.features.snapshot.service import ImportedSnapshot, insert_snapshot, snapshots_of
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
+from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
 from girginosvm.features.vm.service import save_placement
 from girginosvm.state.reader import Reader
@@ -61,6 +64,9 @@ class ImportVm(Command, frozen=True, kw_only=True):
     disks: Annotated[tuple[ImportedDisk, ...], field("Disks.", max_length=64)] = ()
     nics: Annotated[tuple[ImportedNic, ...], field("Network interfaces.", max_length=64)] = ()
     firewall: Annotated[FirewallPolicy | None, field("Firewall, with the rules of its groups.", since=2)] = None
+    options: Annotated[VmOptions | None, field("Limits and ISO image.", since=2)] = None
+    snapshots: Annotated[tuple[ImportedSnapshot, ...], field("Snapshots.", max_length=64, since=2)] = ()
+    schedules: Annotated[tuple[ImportedSchedule, ...], field("Schedules.", max_length=64, since=2)] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -104,7 +110,7 @@ class ImportVm(Command, frozen=True, kw_only=True):
             claim_disk(
                 tx,
                 self.id,
-                n,
+                disk.number or n,
                 disk.path,
                 pool=_pool(tx, disk.pool),
                 format=disk.format,
@@ -113,8 +119,8 @@ class ImportVm(Command, frozen=True, kw_only=True):
                 image_format=disk.image_format,
                 full_copy=int(disk.full_copy),
             )
-        for n, nic in enumerate(self.nics):
-            network = _network(tx, nic.network)
+        for position, nic in enumerate(self.nics):
+            n, network = nic.number or position, _network(tx, nic.network)
             tx.insert(
                 "vm_nic",
                 vm=self.id,
@@ -133,8 +139,20 @@ class ImportVm(Command, frozen=True, kw_only=True):
                 )
         if self.firewall is not None:
             firewalls.store(tx, self.id, self.firewall)
+        self._insert_extras(tx)
         tx.event("vm.brought", "vm", self.id, event_text("vm.brought", name=self.name))
         return {"vm": self.id}
+
+    def _insert_extras(self, tx: Tx) -> None:
+        if (options := self.options) is not None:
+            has_iso = tx.one("SELECT 1 FROM image WHERE id = ?", (options.iso,))
+            store_options(
+                tx, self.id, options if has_iso else msgspec.structs.replace(options, iso="", boots_iso=False)
+            )
+        for snapshot in self.snapshots:
+            insert_snapshot(tx, self.id, self.node, snapshot)
+        for schedule in self.schedules:
+            insert_schedule(tx, self.id, schedule)
 
     def _check_not_deleted(self, tx: Tx) -> None:
         """A node that was away does not know that a user of this cluster has deleted its VM. The VM may have moved to
@@ -178,7 +196,14 @@ def vms_to_import(reader: Reader, node: str, decrypt: Callable[[str], str]) -> t
         )
         ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", row["id"])}
         command = _import_command(row, disks, [nic | {"address6": ipv6.get(nic["mac"], "")} for nic in nics], decrypt)
-        commands.append(msgspec.structs.replace(command, firewall=firewalls.policy_without_groups(reader, row["id"])))
+        options = get_options(reader, row["id"])
+        extras = {
+            "firewall": firewalls.policy_without_groups(reader, row["id"]),
+            "options": None if options == VmOptions() else options,
+            "snapshots": msgspec.convert(snapshots_of(reader, row["id"]), tuple[ImportedSnapshot, ...]),
+            "schedules": msgspec.convert(schedules_of(reader, row["id"]), tuple[ImportedSchedule, ...]),
+        }
+        commands.append(msgspec.structs.replace(command, **extras))
     return tuple(commands)
 
 
@@ -203,8 +228,9 @@ def _import_command(
                     "image": disk["image"],
                     "image_format": disk["image_format"],
                     "full_copy": bool(disk["full_copy"]),
+                    "number": 0 if disk["n"] == position else disk["n"],
                 }
-                for disk in disks
+                for position, disk in enumerate(disks)
             ],
             "nics": [
                 {
@@ -214,8 +240,9 @@ def _import_command(
                     "address6": nic["address6"],
                     "tap": nic["tap"],
                     "bridge": nic["bridge"],
+                    "number": 0 if nic["n"] == position else nic["n"],
                 }
-                for nic in nics
+                for position, nic in enumerate(nics)
             ],
         },
         ImportVm,

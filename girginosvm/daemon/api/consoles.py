@@ -1,0 +1,104 @@
+"""Issues the tickets for consoles, and connects a console on this node or on the VM's."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import secrets
+from typing import Final, NamedTuple
+
+from girginosvm.core.consoles import Channel, ConsoleKind
+from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
+from girginosvm.features.console.requests import ConsoleTicket, CreateConsoleTicket, RecordConsole
+from girginosvm.features.console.shared_serial import SharedSerial
+from girginosvm.features.context import NodeContext
+from girginosvm.features.vm.queries import node_id_of
+from girginosvm.features.vm.serial_log import SerialReader
+from girginosvm.http.backend import Caller, RedeemedTicket
+from girginosvm.state.reader import Reader
+
+TICKET_VALID_S: Final = 5
+_MAX_TICKETS: Final = 1000
+_HISTORY_BYTES: Final = 2048  # so that the user sees the prompt
+_TERMINAL_QUERY: Final = re.compile(rb"\x1b(\[[?>=]?[\d;]*(\$p|[cnt])|[P\]][^\x07\x1b]*(\x07|\x1b\\))")
+
+
+class _Ticket(NamedTuple):
+    grant: RedeemedTicket
+    expires_at_ms: int
+
+
+class Consoles:
+    """Tickets exist only in this process."""
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._tickets: dict[str, _Ticket] = {}
+        self._serial_ports: dict[str, SharedSerial] = {}
+        self._opening = asyncio.Lock()
+        self._reports: set[asyncio.Task[None]] = set()
+
+    async def create_ticket(self, request: CreateConsoleTicket, caller: Caller) -> ConsoleTicket:
+        """``request`` is authorized, and has the id of the VM."""
+        await self._context.read(lambda reader: _require_guest(reader, request.vm))
+        now_ms = self._context.clock.monotonic_ms()
+        self._tickets = {text: ticket for text, ticket in self._tickets.items() if ticket.expires_at_ms > now_ms}
+        if len(self._tickets) >= _MAX_TICKETS:
+            raise Unavailable("too-many-listeners", "too many consoles are being opened", retry_after_s=TICKET_VALID_S)
+        text = secrets.token_urlsafe(32)
+        self._tickets[text] = _Ticket(RedeemedTicket(caller, request.vm, request.kind), now_ms + TICKET_VALID_S * 1000)
+        return ConsoleTicket(f"/v1/consoles/{text}", TICKET_VALID_S)
+
+    def redeem(self, text: str) -> RedeemedTicket:
+        """See ``Backend.redeem_ticket``."""
+        ticket = self._tickets.pop(text, None)
+        if ticket is None or ticket.expires_at_ms <= self._context.clock.monotonic_ms():
+            detail = f"the ticket for the console is unknown, was used already, or is older than {TICKET_VALID_S} s"
+            raise Unauthenticated("ticket-invalid", detail, hint="open the console again")
+        # The console does not wait for a quorum.
+        report = asyncio.create_task(self._record(ticket.grant))
+        self._reports.add(report)
+        report.add_done_callback(self._reports.discard)
+        return ticket.grant
+
+    async def open(self, vm: str, kind: ConsoleKind, *, forwarded: bool) -> Channel:
+        """See ``Backend.open_console``."""
+        node = await self._context.read(lambda reader: node_id_of(reader, vm))
+        if node != self._context.node:
+            if forwarded:
+                raise Unavailable("vm-elsewhere", f"VM {vm} has moved to another node", retry_after_s=1)
+            return await self._context.peers.open_console(node, vm, kind)
+        if kind == "vnc":
+            return await self._context.host.consoles.open(vm, kind)
+        history = await asyncio.to_thread(self._read_history, vm)
+        async with self._opening:
+            self._serial_ports = {other: port for other, port in self._serial_ports.items() if port.is_open}
+            if vm not in self._serial_ports:
+                self._serial_ports[vm] = SharedSerial(await self._context.host.consoles.open(vm, kind))
+            return self._serial_ports[vm].join(history)
+
+    def _read_history(self, vm: str) -> bytes:
+        with contextlib.closing(SerialReader(self._context.serial_log_path(vm), tail=_HISTORY_BYTES)) as log:
+            return without_terminal_queries(log.read(_HISTORY_BYTES))
+
+    async def _record(self, grant: RedeemedTicket) -> None:
+        user, context = grant.caller.actor.name if grant.caller.actor else "", self._context
+        context.log.info("console.opened", vm=grant.vm, kind=grant.kind, user=user, address=grant.caller.address)
+        try:
+            await context.propose(RecordConsole(vm=grant.vm, node=context.node, user=user, kind=grant.kind))
+        except Problem as problem:
+            context.log.warning("console.not-recorded", vm=grant.vm, detail=problem.detail)
+
+
+def without_terminal_queries(output: bytes) -> bytes:
+    """A terminal would answer old requests for its status or position, and the guest would take that as input."""
+    return _TERMINAL_QUERY.sub(b"", output)
+
+
+def _require_guest(reader: Reader, vm: str) -> None:
+    """While a VM is to start, its state in the database may be old: without a quorum its node cannot report."""
+    row = reader.one("SELECT name, power, state FROM vm LEFT JOIN vm_found ON vm = id WHERE id = ?", (vm,))
+    if row and row["power"] == "off" and row["state"] not in ("running", "paused"):
+        detail = f"VM {row['name']} has no console: it is off"
+        raise Conflict("vm-off", detail, hint=f"start it: girginosvm vm start {row['name']}")

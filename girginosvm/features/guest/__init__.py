@@ -1,0 +1,34 @@
+"""Repairs of the system in a VM: a new installation, its network settings, SSH keys and passwords."""
+
+from typing import Any, Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.guest import access, cloud_init, network_reset, rebuild
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.guest.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
+MANIFEST: Final = Feature(
+    name="guest",
+    actions=(
+        cloud_init.ShowUserData,
+        cloud_init.SetUserData,
+        rebuild.RebuildVm,
+        network_reset.ResetNetwork,
+        access.AddSshKeys,
+        access.SetGuestPassword,
+    ),
+    migrations=cloud_init.MIGRATIONS,
+    handlers=_handlers,
+    event_messages={
+        "vm.user-data-set": "user-data for the next rebuild of VM {name} was stored",
+        "vm.rebuilt": "VM {name} was rebuilt from image {image}",
+        "vm.network-reset": "the network settings of VM {name} were reset",
+        "vm.ssh-keys-added": "SSH keys were added for {user} in VM {name}",
+        "vm.password-set": "the password of {user} in VM {name} was changed",
+    },
+)

@@ -1,0 +1,72 @@
+"""The preflight checks of this feature, and the runners of its tasks."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.access import Actor
+from girginosvm.core.ssh_keys import parse_authorized_keys
+from girginosvm.features.context import NodeContext
+from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
+from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
+from girginosvm.features.guest.network_reset import ResetNetworkTask
+from girginosvm.features.guest.rebuild import RebuildTask
+from girginosvm.features.image.service import file_name
+from girginosvm.features.snapshot.runners import create_snapshot
+from girginosvm.features.vm import plan as plans
+from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm.task_runner import TaskContext
+from girginosvm.features.vm.tasks import TaskResult
+from girginosvm.features.vm.user_data import normalize_user_data
+
+
+async def _show_user_data(context: NodeContext, request: ShowUserData, actor: Actor) -> UserData:
+    row, draft = await context.read(lambda reader: (get_vm(reader, request.vm), find_draft(reader, request.vm)))
+    return UserData(context.decrypt(row["user_data"] if draft is None else draft), draft is not None)
+
+
+async def _check_user_data(context: NodeContext, command: SetUserData, actor: Actor) -> SetUserData:
+    has_keys = await context.read(lambda reader: get_vm(reader, command.vm)["ssh_keys"] != "[]")
+    return replace(
+        command, user_data=await asyncio.to_thread(normalize_user_data, command.user_data, has_keys=has_keys)
+    )
+
+
+async def _normalize_keys(context: NodeContext, command: AddSshKeys, actor: Actor) -> AddSshKeys:
+    return replace(command, keys="\n".join(parse_authorized_keys((command.keys,))))
+
+
+async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
+    await work.wait_for_image(task.image)
+    base = str(work.node.image_path(file_name(task.image, task.image_format)))
+    path = work.node.host_path(task.path)
+    disk = replace(work.vm.disk(0), path=path, size_bytes=task.size_bytes, base=base, base_format=task.image_format)
+    await work.node.host.volumes.remove(path)  # a rebuild that has failed may have left one from another image
+    await work.steps.run(work.vm, plans.EnsureVolume(disk))
+    await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
+
+
+async def _reset_network(work: TaskContext, task: ResetNetworkTask) -> TaskResult | None:
+    return await create_snapshot(work, task.snapshot) if task.snapshot else None
+
+
+async def _add_ssh_keys(work: TaskContext, task: AddSshKeysTask) -> None:
+    await work.node.host.guest_agents.add_ssh_keys(work.vm.id, task.user, task.keys)
+
+
+async def _set_password(work: TaskContext, task: SetPasswordTask) -> None:
+    await work.node.host.guest_agents.set_password(work.vm.id, task.user, work.node.decrypt(task.password))
+
+
+HANDLERS: Final[dict[type, object]] = {
+    ShowUserData: _show_user_data,
+    SetUserData: _check_user_data,
+    AddSshKeys: _normalize_keys,
+    RebuildTask: _rebuild,
+    ResetNetworkTask: _reset_network,
+    AddSshKeysTask: _add_ssh_keys,
+    SetPasswordTask: _set_password,
+}

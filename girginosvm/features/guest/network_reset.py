@@ -1,0 +1,60 @@
+"""The command that lets cloud-init write the network settings of a guest again.
+
+It uses no guest agent: guests of the RHEL family forbid it to write files.
+"""
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.features.snapshot.commands import CreateSnapshotTask, plan_snapshot
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.options import get_options, store_options
+from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
+    """Its runner only creates the snapshot."""
+
+    kind = "vm.network-reset"
+    pauses_guest = True
+
+    snapshot: CreateSnapshotTask | None
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        if self.snapshot is not None:
+            self.snapshot.complete(tx, vm, result)
+        options = get_options(tx, vm["id"])
+        store_options(tx, vm["id"], msgspec.structs.replace(options, instance=options.instance + 1, network_only=True))
+        tx.execute("UPDATE vm SET reboots = reboots + 1, reboot_force = 0 WHERE id = ?", (vm["id"],))
+        tx.event("vm.network-reset", "vm", vm["id"], event_text("vm.network-reset", name=vm["name"]))
+        return True
+
+
+@action(
+    "POST /v1/vms/{vm}/network-reset",
+    cli="vm network-reset",
+    permission="vm.change",
+    summary="Write the assigned addresses into the guest, with a reboot",
+    audit="reset the network of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    examples=("girginosvm vm network-reset web01 --snapshot",),
+)
+class ResetNetwork(Command, frozen=True, kw_only=True):
+    """A running guest shuts down and boots again. cloud-init then writes addresses, gateway and DNS servers of all
+    interfaces. It does not touch users, passwords and SSH host keys, and does not run the user-data again."""
+
+    vm: VmRef
+    snapshot: Annotated[bool, field("Create a snapshot first.")] = False
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = tasks.get_own_vm(tx, self.vm)
+        snapshot = plan_snapshot(tx, row, note="before network-reset") if self.snapshot else None
+        return tasks.start_task(tx, row, ResetNetworkTask(snapshot=snapshot))

@@ -1,0 +1,99 @@
+"""The command that installs a VM again. The new disk is complete before it replaces the old one."""
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import SafetyCheckFailed
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.core.units import GIB
+from girginosvm.features.guest.cloud_init import find_draft
+from girginosvm.features.hardware.disks import get_changeable_vm
+from girginosvm.features.image import service as images
+from girginosvm.features.migration.disks import target_path
+from girginosvm.features.storage import service as storage
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.capacity import require_capacity, require_space
+from girginosvm.features.vm.options import get_options, store_options
+from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+class RebuildTask(tasks.Task, frozen=True, kw_only=True):
+    """Create the disk at ``path``, and power the VM off."""
+
+    kind = "vm.rebuild"
+
+    path: str
+    size_bytes: int
+    image: str
+    image_name: str
+    image_format: str
+    firmware: str
+    purge: bool
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        old = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm["id"],))[0]
+        storage.release_disk(tx, vm, old, purge=self.purge)
+        new = {"path": self.path, "size_bytes": self.size_bytes, "image": self.image, "image_format": self.image_format}
+        tx.insert("vm_disk", **old | new)
+        tx.execute(
+            "UPDATE vm SET image = ?, image_name = ?, firmware = ?, user_data = ifnull(?, user_data) WHERE id = ?",
+            (self.image, self.image_name, self.firmware, find_draft(tx, vm["id"]), vm["id"]),
+        )
+        tx.execute("DELETE FROM user_data_draft WHERE vm = ?", (vm["id"],))
+        options = get_options(tx, vm["id"])
+        store_options(tx, vm["id"], msgspec.structs.replace(options, instance=options.instance + 1, network_only=False))
+        tx.event("vm.rebuilt", "vm", vm["id"], event_text("vm.rebuilt", name=vm["name"], image=self.image_name))
+        return True
+
+
+@action(
+    "POST /v1/vms/{vm}/rebuild",
+    cli="vm rebuild",
+    permission="vm.rebuild",
+    summary="Replace the first disk of a VM by a new one from an image",
+    audit="rebuild VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    destructive=True,
+    preview_path="/v1/vms/{vm}",
+    examples=("girginosvm vm rebuild web01 --confirm",),
+)
+class RebuildVm(Command, frozen=True, kw_only=True):
+    """A running VM is powered off, and boots from the new disk. Its ID, addresses and other disks stay, and cloud-init
+    runs again. The old disk is kept without `--purge`; `storage disk list` shows it."""
+
+    vm: VmRef
+    image: Annotated[str, field("Image; empty: that of the VM.", resource="image", max_length=63)] = ""
+    purge: Annotated[bool, field("Also delete the old disk, with all data on it.")] = False
+    confirm: Annotated[bool, field("Confirms that the system in the VM is replaced.")] = False
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = get_changeable_vm(tx, self.vm)
+        if not self.confirm:
+            raise SafetyCheckFailed(
+                "confirm-missing", f"this replaces the system of VM {row['name']}", hint="--confirm"
+            )
+        image = images.get_disk_image(tx, self.image or row["image"])
+        old = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))[0]
+        size_bytes, firmware = max(old["size_bytes"], images.min_disk_gb(image) * GIB), image["firmware"]
+        require_space(tx, row["node"], old["pool"], size_bytes)
+        require_capacity(tx, row, memory_bytes=0, firmware=firmware)
+        images.request_copy(tx, image["id"], row["node"])
+        task = RebuildTask(
+            path=target_path(
+                storage.get_pool(tx, old["pool"])["path"], self.vm, 0, row["generation"] + 1, old["format"]
+            ),
+            size_bytes=size_bytes,
+            image=image["id"],
+            image_name=image["name"],
+            image_format=image["format"],
+            firmware=firmware or row["firmware"],
+            purge=self.purge,
+        )
+        return tasks.start_task(tx, row, task)

@@ -1,0 +1,163 @@
+"""The command that changes the settings of a VM."""
+
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.core.fields import Name, VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.core.units import MIB
+from girginosvm.features.image import service as images
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.capacity import require_capacity
+from girginosvm.features.vm.commands import Tag
+from girginosvm.features.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.rows import check_name_free
+from girginosvm.features.vm.service import get_vm, set_desired
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+_LABELS: Final = frozenset({"name", "tags", "notes", "external_id"})
+_LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
+
+
+class VmChanged(msgspec.Struct, frozen=True, omit_defaults=True):
+    """``operation`` is empty if the VM's node has nothing to do. ``restart_needed``: the running guest gets a part of
+    the change only with `vm reboot`, or at its next start."""
+
+    vm: str
+    restart_needed: bool
+    operation: str = ""
+
+
+class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
+    """New limits or another ISO image. They are stored when the running VM has them."""
+
+    kind = "vm.set"
+
+    options: VmOptions
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        store_options(tx, vm["id"], self.options)
+        return True
+
+
+@action(
+    "POST /v1/vms/{vm}/settings",
+    cli="vm set",
+    permission="vm.change",
+    summary="Change the size, name, limits or ISO image of a VM",
+    audit="change VM {vm}",
+    response=VmChanged,
+    status=202,
+    levels=(2,),
+    examples=(
+        "girginosvm vm set web01 --vcpu 4 --memory 8GiB",
+        "girginosvm vm set web01 --disk-iops 2000 --network-mbit-s 100",
+        "girginosvm vm set web01 --iso systemrescue --boot iso",
+    ),
+)
+class ChangeVm(Command, frozen=True, kw_only=True):
+    """What you leave out stays. A running guest gets other vCPUs, memory and firmware, a boot order and its first ISO
+    image with `vm reboot`, or at its next start; everything else at once."""
+
+    vm: VmRef
+    name: Annotated[Name | None, field("New name.")] = None
+    vcpu: Annotated[Annotated[int, msgspec.Meta(ge=1, le=512)] | None, field("Number of virtual CPUs.")] = None
+    memory_mb: Annotated[
+        Annotated[int, msgspec.Meta(ge=64, le=16 * 1024 * 1024)] | None,
+        field("Memory size.", flag="memory", unit="MiB"),
+    ] = None
+    firmware: Annotated[Literal["bios", "uefi"] | None, field("Firmware. The disk must be able to boot with it.")] = (
+        None
+    )
+    tags: Annotated[
+        Annotated[tuple[Tag, ...], msgspec.Meta(max_length=32)] | None,
+        field('Tags, instead of the present ones; "": none.', flag="tag", separated=True),
+    ] = None
+    notes: Annotated[Annotated[str, msgspec.Meta(max_length=4000)] | None, field("Notes, as free text.")] = None
+    external_id: Annotated[
+        Annotated[str, msgspec.Meta(max_length=100)] | None, field("ID of the VM in another system.")
+    ] = None
+    disk_iops: Annotated[
+        Annotated[int, msgspec.Meta(ge=0, le=10**7)] | None, field("Operations per second for each disk; 0: no limit.")
+    ] = None
+    disk_mib_s: Annotated[
+        Annotated[int, msgspec.Meta(ge=0, le=10**6)] | None, field("MiB per second for each disk; 0: no limit.")
+    ] = None
+    network_mbit_s: Annotated[
+        Annotated[int, msgspec.Meta(ge=0, le=30_000)] | None,
+        field("Mbit per second for each interface and direction; 0: no limit."),
+    ] = None
+    iso: Annotated[
+        Annotated[str, msgspec.Meta(max_length=63)] | None, field('ISO image in its drive; "": none.', resource="image")
+    ] = None
+    boot: Annotated[Literal["disk", "iso"] | None, field("What the firmware tries first.")] = None
+
+    def changes(self) -> list[str]:
+        """The names of the given settings."""
+        return [name for name in self.__struct_fields__ if name != "vm" and getattr(self, name) is not None]
+
+    def validate(self) -> None:
+        if not self.changes():
+            raise Invalid("body-invalid", "nothing to change", hint="girginosvm vm set --help lists the settings")
+
+    def apply(self, tx: Tx) -> VmChanged:
+        is_label = _LABELS.issuperset(self.changes())
+        row = get_vm(tx, self.vm, allow_deleting=False) if is_label else tasks.get_idle_vm(tx, self.vm)
+        self._set_labels(tx, row)
+        text = event_text("vm.changed", name=row["name"], what=", ".join(self.changes()))
+        tx.event("vm.changed", "vm", self.vm, text, **{name: str(getattr(self, name)) for name in self.changes()})
+        if is_label:
+            return VmChanged(self.vm, restart_needed=False)
+        before, options = get_options(tx, self.vm), self._options(tx, row)
+        # A VM whose creation has failed can be made smaller.
+        if options != before or row["adopted"]:
+            tasks.get_own_vm(tx, self.vm)
+        size: dict[str, Any] = {
+            "vcpu": self.vcpu or row["vcpu"],
+            "memory_bytes": self.memory_mb * MIB if self.memory_mb else row["memory_bytes"],
+            "firmware": self.firmware or row["firmware"],
+        }
+        require_capacity(tx, row, memory_bytes=size["memory_bytes"] - row["memory_bytes"], firmware=self.firmware or "")
+        needs_restart = tasks.has_guest(tx, self.vm) and (
+            any(row[name] != value for name, value in size.items())
+            or (bool(options.iso), options.boots_iso) not in ((bool(before.iso), before.boots_iso), (False, False))
+        )
+        operation = ""
+        if options == before or any(row[name] != value for name, value in size.items()):
+            operation = set_desired(tx, row, ApplyOptions.kind, power=tasks.kept_power(tx, row), **size)
+        if options != before:
+            operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
+        return VmChanged(self.vm, needs_restart, operation)
+
+    def _set_labels(self, tx: Tx, row: Row) -> None:
+        if self.name not in (None, row["name"]):
+            check_name_free(tx, row["project"], self.name or "")
+            tx.execute("UPDATE replica_set SET name = ? WHERE vm = ?", (self.name, self.vm))
+        tags = None if self.tags is None else msgspec.json.encode(self.tags).decode()
+        tx.execute(
+            "UPDATE vm SET name = ifnull(?, name), tags = ifnull(?, tags), notes = ifnull(?, notes), "
+            "external_id = ifnull(?, external_id) WHERE id = ?",
+            (self.name, tags, self.notes, self.external_id, self.vm),
+        )
+
+    def _options(self, tx: Tx, row: Row) -> VmOptions:
+        options = get_options(tx, self.vm)
+        iso = options.iso if self.iso is None else self.iso
+        if self.iso:
+            images.require_iso(tx, self.iso)
+            replicas.require_local_disks(tx, row, "have an ISO image")
+            images.request_copy(tx, self.iso, row["node"])
+        if self.boot == "iso" and not iso:
+            raise Conflict("iso-missing", f"VM {row['name']} has no ISO image to boot from", hint="add --iso IMAGE")
+        limits = {name: value for name in _LIMITS if (value := getattr(self, name)) is not None}
+        return msgspec.structs.replace(
+            options,
+            limits=msgspec.structs.replace(options.limits, **limits),
+            iso=iso,
+            boots_iso=bool(iso) and (self.boot == "iso" if self.boot else options.boots_iso),
+        )

@@ -1,0 +1,190 @@
+"""Commands that add, enlarge and remove disks of a VM. Their space is booked at once, and released after a failure."""
+
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.core.pool_paths import default_format, lvm_names
+from girginosvm.core.units import GIB, format_size
+from girginosvm.features.migration.disks import target_path
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot.service import require_no_snapshots
+from girginosvm.features.storage import service as storage
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+MAX_DISKS: Final = 16
+Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", unit="GiB")]
+Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
+
+
+def get_changeable_vm(tx: Tx, vm: str) -> Row:
+    """The row of a VM whose disks can be changed."""
+    row = tasks.get_own_vm(tx, vm)
+    replicas.require_local_disks(tx, row, "get other disks")
+    require_no_snapshots(tx, row, "get other disks")
+    return row
+
+
+def _get_disk(tx: Tx, row: Row, number: int) -> Row:
+    disk = tx.one("SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row["id"], number))
+    if disk is None:
+        hint = f"girginosvm vm show {row['name']} lists its disks"
+        raise NotFound("disk-missing", f"VM {row['name']} has no disk {number}", hint=hint)
+    return disk
+
+
+class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
+    """Create the volume, and give it to a running guest."""
+
+    kind = "vm.disk-add"
+
+    number: int
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        size = format_size(_get_disk(tx, vm, self.number)["size_bytes"])
+        text = event_text("vm.disk-added", name=vm["name"], number=self.number, size=size)
+        tx.event("vm.disk-added", "vm", vm["id"], text)
+        return True
+
+    def cancel(self, tx: Tx, vm: Row) -> None:
+        tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm["id"], self.number))
+
+
+@action(
+    "POST /v1/vms/{vm}/disks",
+    cli="vm disk add",
+    permission="vm.change",
+    summary="Add an empty disk to a VM",
+    audit="add a disk to VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    examples=("girginosvm vm disk add web01 --size 100",),
+)
+class AddDisk(Command, frozen=True, kw_only=True):
+    """A running guest gets it at once. After about four new devices, further ones need `vm reboot`."""
+
+    vm: VmRef
+    size_gb: Size
+    pool: Annotated[str, field("Storage pool; empty: that of the first disk.", resource="pool", max_length=63)] = ""
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = get_changeable_vm(tx, self.vm)
+        disks = tx.all("SELECT n, pool FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
+        number = min(set(range(MAX_DISKS + 1)) - {disk["n"] for disk in disks})
+        if number == MAX_DISKS:
+            raise Conflict("too-many-devices", f"VM {row['name']} has {MAX_DISKS} disks, which is the limit")
+        pool = storage.get_pool(tx, self.pool or disks[0]["pool"])
+        require_space(tx, row["node"], pool["id"], self.size_gb * GIB)
+        disk_format = default_format(pool["path"])
+        tx.insert(
+            "vm_disk",
+            vm=self.vm,
+            n=number,
+            pool=pool["id"],
+            path=target_path(pool["path"], self.vm, number, row["generation"] + 1, disk_format),
+            format=disk_format,
+            size_bytes=self.size_gb * GIB,
+            image="",
+            image_format="",
+            full_copy=1,
+        )
+        return tasks.start_task(tx, row, AttachDiskTask(number=number))
+
+
+class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
+    """Enlarge the volume to the size in its row."""
+
+    kind = "vm.disk-resize"
+
+    number: int
+    old_bytes: int
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        size = format_size(_get_disk(tx, vm, self.number)["size_bytes"])
+        text = event_text("vm.disk-enlarged", name=vm["name"], number=self.number, size=size)
+        tx.event("vm.disk-enlarged", "vm", vm["id"], text)
+        return False
+
+    def cancel(self, tx: Tx, vm: Row) -> None:
+        tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (self.old_bytes, vm["id"], self.number))
+
+
+@action(
+    "POST /v1/vms/{vm}/disks/resize",
+    cli="vm disk resize",
+    permission="vm.change",
+    summary="Enlarge a disk of a VM",
+    audit="enlarge disk {number} of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    examples=("girginosvm vm disk resize web01 --size 120",),
+)
+class GrowDisk(Command, frozen=True, kw_only=True):
+    """A running guest sees the new size at once. cloud-init enlarges the root file system at the next boot."""
+
+    vm: VmRef
+    size_gb: Size
+    number: Number = 0
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = get_changeable_vm(tx, self.vm)
+        disk, size_bytes = _get_disk(tx, row, self.number), self.size_gb * GIB
+        if size_bytes < disk["size_bytes"]:
+            detail = f"the disk has {format_size(disk['size_bytes'])} and cannot be made smaller"
+            raise Invalid("disk-too-small", detail, errors=(FieldError("/size_gb", detail),))
+        if lvm_names(disk["path"])[0]:
+            hint = f"add another disk: girginosvm vm disk add {row['name']} --size SIZE"
+            raise Conflict("disk-unsupported", "a disk on LVM cannot be enlarged", hint=hint)
+        require_space(tx, row["node"], disk["pool"], size_bytes - disk["size_bytes"])
+        tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (size_bytes, self.vm, self.number))
+        return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk["size_bytes"]))
+
+
+class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
+    """Take a disk from a running guest. Only then it becomes a retained disk."""
+
+    kind = "vm.disk-remove"
+
+    number: int
+    purge: bool
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        storage.release_disk(tx, vm, _get_disk(tx, vm, self.number), purge=self.purge)
+        tx.event("vm.disk-removed", "vm", vm["id"], event_text("vm.disk-removed", name=vm["name"], number=self.number))
+        return True
+
+
+@action(
+    "POST /v1/vms/{vm}/disks/remove",
+    cli="vm disk rm",
+    permission="vm.change",
+    summary="Remove a disk from a VM; it is kept without --purge",
+    audit="remove disk {number} of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    destructive=True,
+    preview_path="/v1/vms/{vm}",
+    examples=("girginosvm vm disk rm web01 --number 1",),
+)
+class DetachDisk(Command, frozen=True, kw_only=True):
+    """Unmount it in the guest first. `storage disk list` shows the disks that were kept."""
+
+    vm: VmRef
+    number: Number
+    purge: Annotated[bool, field("Also delete the disk, with all data on it.")] = False
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = get_changeable_vm(tx, self.vm)
+        if _get_disk(tx, row, self.number)["n"] == 0:
+            hint = f"to replace it: girginosvm vm rebuild {row['name']}"
+            raise Conflict("disk-unsupported", "the first disk of a VM cannot be removed", hint=hint)
+        return tasks.start_task(tx, row, DetachDiskTask(number=self.number, purge=self.purge))

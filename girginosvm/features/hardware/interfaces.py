@@ -1,0 +1,117 @@
+"""Commands that add and remove network interfaces of a VM."""
+
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.fields import NameOrId, VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.features.network import service as networks
+from girginosvm.features.node import service as nodes
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+MAX_INTERFACES: Final = 8
+
+
+def _delete_interface(tx: Tx, vm: str, mac: str) -> None:
+    networks.release(tx, vm, mac=mac)
+    tx.execute("DELETE FROM vm_nic WHERE mac = ?", (mac,))
+
+
+class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
+    """Wait for its filter, and give the interface to a running guest."""
+
+    kind = "vm.nic-add"
+
+    mac: str
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        tx.event("vm.interface-added", "vm", vm["id"], event_text("vm.interface-added", name=vm["name"], mac=self.mac))
+        return True
+
+    def cancel(self, tx: Tx, vm: Row) -> None:
+        _delete_interface(tx, vm["id"], self.mac)
+
+
+@action(
+    "POST /v1/vms/{vm}/nics",
+    cli="vm nic add",
+    permission="vm.change",
+    summary="Add a network interface to a VM",
+    audit="add an interface to VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    examples=("girginosvm vm nic add web01 --network acme-net",),
+)
+class AddInterface(Command, frozen=True, kw_only=True):
+    """A running guest gets it at once, with the VM's firewall. Configure its address in the guest, or run
+    `vm network-reset`."""
+
+    vm: VmRef
+    network: Annotated[NameOrId, field("Its network.", resource="network")]
+    address: Annotated[str, field("IPv4 address; empty: the next free one.", max_length=15)] = ""
+    address6: Annotated[str, field("IPv6 address or /64; empty: the next free one.", max_length=49)] = ""
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = tasks.get_own_vm(tx, self.vm)
+        used = {nic["n"] for nic in tx.all("SELECT n FROM vm_nic WHERE vm = ? ORDER BY n", (self.vm,))}
+        number = min(set(range(MAX_INTERFACES + 1)) - used)
+        if number == MAX_INTERFACES:
+            raise Conflict("too-many-devices", f"VM {row['name']} has {MAX_INTERFACES} interfaces, which is the limit")
+        unsuitable = networks.nodes_without(tx, [self.network])
+        for node in (row["node"], *replicas.replica_nodes(tx, self.vm)):
+            if node in unsuitable:
+                name = networks.get_network(tx, self.network)["name"]
+                detail = f"node {nodes.node_name(tx, node)} does not have network {name}"
+                raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
+        addresses = {"address": self.address, "address6": self.address6}
+        nic = networks.lease(tx, self.network, vm=self.vm, nic=number, project=row["project"], **addresses)
+        tap = tap_name(self.vm, number)
+        tx.insert("vm_nic", vm=self.vm, n=number, network=self.network, mac=nic.mac, address=nic.address, tap=tap)
+        return tasks.start_task(tx, row, AttachInterfaceTask(mac=nic.mac))
+
+
+class DetachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
+    """Take an interface from a running guest. Only then its addresses are free."""
+
+    kind = "vm.nic-remove"
+
+    mac: str
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        _delete_interface(tx, vm["id"], self.mac)
+        text = event_text("vm.interface-removed", name=vm["name"], mac=self.mac)
+        tx.event("vm.interface-removed", "vm", vm["id"], text)
+        return True
+
+
+@action(
+    "POST /v1/vms/{vm}/nics/remove",
+    cli="vm nic rm",
+    permission="vm.change",
+    summary="Remove a network interface from a VM",
+    audit="remove interface {number} of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    examples=("girginosvm vm nic rm web01 --number 1",),
+)
+class RemoveInterface(Command, frozen=True, kw_only=True):
+    """Its addresses become free."""
+
+    vm: VmRef
+    number: Annotated[int, field("Number of the interface, as `vm show` has it; the first one is 0.", ge=0, le=63)]
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = tasks.get_own_vm(tx, self.vm)
+        nic = tx.one("SELECT mac FROM vm_nic WHERE vm = ? AND n = ?", (self.vm, self.number))
+        if nic is None:
+            hint = f"girginosvm vm show {row['name']} lists its interfaces"
+            raise NotFound("interface-missing", f"VM {row['name']} has no interface {self.number}", hint=hint)
+        return tasks.start_task(tx, row, DetachInterfaceTask(mac=nic["mac"]))

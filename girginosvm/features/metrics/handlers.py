@@ -1,0 +1,96 @@
+"""Answers the requests for the load, from this node's files or by asking other nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+import msgspec
+
+from girginosvm.core.access import Actor
+from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.peers import ForwardedRequest
+from girginosvm.features.context import NodeContext
+from girginosvm.features.metrics import history, requests
+from girginosvm.features.metrics.prometheus import format_metrics
+from girginosvm.features.metrics.requests import LoadHistory, VmLoad, VmLoads
+from girginosvm.features.metrics.sampler import history_path, present_loads
+from girginosvm.features.node.service import node_name
+from girginosvm.features.vm.queries import node_id_of
+from girginosvm.state.sqlite import Row
+
+_TIMEOUT_S: Final = 5.0
+_ORDERS: Final[dict[str, Callable[[VmLoad], float]]] = {
+    "cpu": lambda load: load.cpu_percent,
+    "memory": lambda load: load.memory_bytes,
+    "disk": lambda load: load.read_bytes_s + load.written_bytes_s,
+    "network": lambda load: load.received_bytes_s + load.sent_bytes_s,
+}
+AnswerT = TypeVar("AnswerT")
+
+
+async def _ask(context: NodeContext, node: str, path: str, actor: Actor, answer: type[AnswerT]) -> AnswerT:
+    request = ForwardedRequest(actor=actor, path=f"/v1/nodes/{node}/{path}")
+    try:
+        async with asyncio.timeout(_TIMEOUT_S), context.peers.forward(node, request) as chunks:
+            return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=answer)
+    except (TimeoutError, Unavailable) as error:
+        name = await context.read(lambda reader: node_name(reader, node))
+        detail = f"cannot read the load: node {name}, which measures it, is unreachable"
+        raise Unavailable("node-unreachable", detail, hint="girginosvm node list", retry_after_s=5) from error
+
+
+async def _own_vms(context: NodeContext) -> list[Row]:
+    sql = "SELECT id, name, project FROM vm WHERE node = ? ORDER BY name, id"
+    rows: list[Row] = await context.read(lambda reader: reader.all(sql, (context.node,)))
+    return rows
+
+
+async def _node_history(context: NodeContext, request: requests.ShowNodeHistory, actor: Actor) -> LoadHistory:
+    if request.node != context.node:
+        return await _ask(context, request.node, f"metrics?range={request.range}&vm={request.vm}", actor, LoadHistory)
+    path, time_s = history_path(context, request.vm), context.clock.wall_ms() // 1000
+    return await asyncio.to_thread(history.read, path, time_s, request.range)
+
+
+async def _vm_history(context: NodeContext, request: requests.ShowVmHistory, actor: Actor) -> LoadHistory:
+    node = await context.read(lambda reader: node_id_of(reader, request.vm))
+    return await _node_history(context, requests.ShowNodeHistory(node=node, vm=request.vm, range=request.range), actor)
+
+
+async def _node_load(context: NodeContext, request: requests.ListNodeLoad, actor: Actor) -> VmLoads:
+    if request.node != context.node:
+        return await _ask(context, request.node, "load", actor, VmLoads)
+    loads = await asyncio.to_thread(present_loads, context)
+    running = (row for row in await _own_vms(context) if row["id"] in loads)
+    names = {row["id"]: {"id": row["id"], "name": row["name"], "node": context.node_name} for row in running}
+    return VmLoads([VmLoad(**msgspec.structs.asdict(loads[vm]), **fields) for vm, fields in names.items()])
+
+
+async def _top(context: NodeContext, request: requests.ListVmLoad, actor: Actor) -> VmLoads:
+    async def load_of(node: Row) -> VmLoads:
+        try:
+            return await _node_load(context, requests.ListNodeLoad(node=node["id"]), actor)
+        except Problem:
+            return VmLoads([], [node["name"]])
+
+    sql = "SELECT id, name FROM node JOIN node_load ON node = id WHERE vms > 0 ORDER BY name, id"
+    parts = await asyncio.gather(*map(load_of, await context.read(lambda reader: reader.all(sql))))
+    items = sorted((item for part in parts for item in part.items), key=_ORDERS[request.by], reverse=True)
+    return VmLoads(items[: request.count], [name for part in parts for name in part.unreachable])
+
+
+async def _export(context: NodeContext, request: requests.ExportMetrics, actor: Actor) -> str:
+    counters, node = await context.host.usage.read(), {"node": context.node_name}
+    vms = [(row | node, counters[row["id"]]) for row in await _own_vms(context) if row["id"] in counters]
+    return format_metrics("node", [(node, counters[""])]) + format_metrics("vm", vms)
+
+
+HANDLERS: Final[dict[type, object]] = {
+    requests.ShowVmHistory: _vm_history,
+    requests.ShowNodeHistory: _node_history,
+    requests.ListVmLoad: _top,
+    requests.ListNodeLoad: _node_load,
+    requests.ExportMetrics: _export,
+}

@@ -1,0 +1,33 @@
+"""Writes counters in the text format of Prometheus (version 0.0.4). Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.vm_types import Counters
+
+# The name of each metric, its field, the divisor for its unit, and its description.
+_METRICS: Final = (
+    ("cpus", "cpus", 1, "Number of processors."),
+    ("cpu_seconds_total", "cpu_ns", 10**9, "Processor time used."),
+    ("memory_bytes", "memory_bytes", 1, "Size of the memory."),
+    ("memory_used_bytes", "memory_used_bytes", 1, "Memory in use."),
+    ("disk_read_bytes_total", "read_bytes", 1, "Read from all disks."),
+    ("disk_written_bytes_total", "written_bytes", 1, "Written to all disks."),
+    ("network_received_bytes_total", "received_bytes", 1, "Received on all interfaces."),
+    ("network_sent_bytes_total", "sent_bytes", 1, "Sent on all interfaces."),
+)
+_ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+
+
+def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> str:
+    """``kind`` is ``node`` or ``vm``. ``subjects`` has the labels and the counters of each."""
+    labels = [",".join(f'{key}="{text.translate(_ESCAPES)}"' for key, text in each.items()) for each, _ in subjects]
+    lines = []
+    for suffix, field, divisor, description in _METRICS:
+        name = f"girginosvm_{kind}_{suffix}"
+        lines += [f"# HELP {name} {description}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"]
+        for text, (_, counters) in zip(labels, subjects, strict=True):
+            value = getattr(counters, field)
+            lines.append(f"{name}{{{text}}} {value / divisor if divisor > 1 else value}")
+    return "".join(f"{line}\n" for line in lines)

@@ -1,0 +1,101 @@
+"""Requests for the load of hosts and VMs, and their answers."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from girginosvm.core.action import AgentRequest, StreamingRequest, action
+from girginosvm.core.fields import NameOrId, VmRef, field
+
+Range = Literal["hour", "day", "month"]
+RangeField = Annotated[Range, field("How far back: an hour, a day, or 30 days.")]
+NodeRef = Annotated[NameOrId, field("Node, by name or ID.", resource="node")]
+
+
+class Load(msgspec.Struct, frozen=True):
+    """Averages. ``cpu_percent``: of all its processors together. ``_s``: per second."""
+
+    cpu_percent: float
+    memory_bytes: int
+    read_bytes_s: int
+    written_bytes_s: int
+    received_bytes_s: int
+    sent_bytes_s: int
+
+
+class LoadHistory(msgspec.Struct, frozen=True):
+    """``times``: the beginning of each step, in seconds since 1970. The other lists have its averages, or null."""
+
+    step_s: int
+    times: list[int]
+    cpu_percent: list[float | None]
+    memory_bytes: list[float | None]
+    read_bytes_s: list[float | None]
+    written_bytes_s: list[float | None]
+    received_bytes_s: list[float | None]
+    sent_bytes_s: list[float | None]
+
+
+class VmLoad(Load, frozen=True):
+    """The load of a running VM."""
+
+    id: str
+    name: str
+    node: str
+
+
+class VmLoads(msgspec.Struct, frozen=True):
+    """The highest load first. ``unreachable``: nodes whose VMs are missing."""
+
+    items: list[VmLoad]
+    unreachable: list[str] = []
+
+
+@action("GET /v1/vms/{vm}/metrics", permission="vm.read", summary="Show the past load of a VM", response=LoadHistory)
+class ShowVmHistory(AgentRequest, frozen=True, kw_only=True):
+    """What its present node has measured."""
+
+    vm: VmRef
+    range: RangeField = "hour"
+
+
+@action(
+    "GET /v1/nodes/{node}/metrics", permission="node.read", summary="Show the past load of a node", response=LoadHistory
+)
+class ShowNodeHistory(AgentRequest, frozen=True, kw_only=True):
+    """Of the host, or of one VM while it ran there."""
+
+    node: NodeRef
+    range: RangeField = "hour"
+    vm: Annotated[str, field("VM; empty: the host.", resource="vm", max_length=127)] = ""
+
+
+@action(
+    "GET /v1/load",
+    cli="vm top",
+    permission="vm.read",
+    summary="Show the VMs with the highest load",
+    response=VmLoads,
+    examples=("girginosvm vm top --by disk",),
+)
+class ListVmLoad(AgentRequest, frozen=True, kw_only=True):
+    """Averages over ten seconds, from all nodes."""
+
+    by: Annotated[Literal["cpu", "memory", "disk", "network"], field("What to sort by.")] = "cpu"
+    count: Annotated[int, field("How many VMs to show.", ge=1, le=100_000)] = 20
+
+
+@action(
+    "GET /v1/nodes/{node}/load", permission="vm.read", summary="Show the load of the VMs of a node", response=VmLoads
+)
+class ListNodeLoad(AgentRequest, frozen=True, kw_only=True):
+    """Averages over ten seconds, in no order."""
+
+    node: NodeRef
+
+
+@action("GET /metrics", permission="node.read", summary="Export the counters of this node for Prometheus")
+class ExportMetrics(StreamingRequest, frozen=True, kw_only=True):
+    """Of the host and its running VMs, in the text format of Prometheus. Scrape every node."""
+
+    media_type = "text/plain"

@@ -1,0 +1,105 @@
+"""Measures the load of this host and of its VMs."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.vm_types import Counters
+from girginosvm.features.context import NodeContext
+from girginosvm.features.metrics import history
+from girginosvm.features.metrics.requests import Load
+from girginosvm.features.work_queue import WorkQueue
+
+_INTERVAL_S: Final = 10.0
+_STORE_INTERVAL_MS: Final = 25_000  # so that each minute gets a sample
+_MAX_AGE_MS: Final = 60_000
+
+
+class _Sample(NamedTuple):
+    monotonic_ms: int
+    counters: dict[str, Counters]
+
+
+def load_between(old: Counters, new: Counters, seconds: float) -> Load | None:
+    """None if a counter has gone back, as after a restart of the VM or the removal of a disk."""
+    names = ("cpu_ns", "read_bytes", "written_bytes", "received_bytes", "sent_bytes")
+    cpu_ns, *rates = ((getattr(new, name) - getattr(old, name)) / seconds for name in names)
+    if min(cpu_ns, *rates) < 0:
+        return None
+    return Load(min(100.0, round(cpu_ns / 10**7 / new.cpus, 1)), new.memory_used_bytes, *map(round, rates))
+
+
+def _loads(old: _Sample, new: _Sample) -> dict[str, Load]:
+    seconds = max(1, new.monotonic_ms - old.monotonic_ms) / 1000
+    common = old.counters.keys() & new.counters.keys()
+    return {key: load for key in common if (load := load_between(old.counters[key], new.counters[key], seconds))}
+
+
+def history_path(context: NodeContext, vm: str) -> Path:
+    """The file of a VM, or without one that of the host."""
+    return context.settings.path("metrics", vm or "host")
+
+
+def present_loads(context: NodeContext) -> dict[str, Load]:
+    """The last result of the sampler by VM id, unless it is old."""
+    try:
+        data = context.settings.runtime_path("load").read_bytes()
+    except FileNotFoundError:
+        return {}
+    monotonic_ms, loads = msgspec.msgpack.decode(data, type=tuple[int, dict[str, Load]])
+    return loads if 0 <= context.clock.monotonic_ms() - monotonic_ms < _MAX_AGE_MS else {}
+
+
+class Sampler:
+    """A failure, such as a full disk, leaves a gap and has no other effect."""
+
+    name = "metrics"
+    watched_tables = ()
+    resync_s = _INTERVAL_S
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._last = self._stored = _Sample(0, {})
+        self._pruned_day = 0
+        self._problem = ""
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Take a sample, if it is time for one. Returns the seconds until the next one."""
+        left_s = _INTERVAL_S - (self._context.clock.monotonic_ms() - self._last.monotonic_ms) / 1000
+        if left_s > 1 and self._last.counters:
+            return left_s
+        try:
+            counters = await self._context.host.usage.read()
+            await asyncio.to_thread(self._record, _Sample(self._context.clock.monotonic_ms(), counters))
+        except (HostError, OSError) as error:
+            if str(error) != self._problem:
+                self._context.log.warning("metrics.failed", detail=str(error))
+            self._problem = str(error)
+        return _INTERVAL_S
+
+    def _record(self, sample: _Sample) -> None:
+        loads, self._last = _loads(self._last, sample), sample
+        path = self._context.settings.runtime_path("load.part")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(msgspec.msgpack.encode((sample.monotonic_ms, loads)))
+        os.replace(path, path.with_suffix(""))
+        if sample.monotonic_ms - self._stored.monotonic_ms >= _STORE_INTERVAL_MS:
+            loads, self._stored = _loads(self._stored, sample), sample
+            self._store(loads, self._context.clock.wall_ms() // 1000)
+
+    def _store(self, loads: dict[str, Load], time_s: int) -> None:
+        directory = history_path(self._context, "").parent
+        directory.mkdir(parents=True, exist_ok=True)
+        for vm, load in loads.items():
+            history.append(history_path(self._context, vm), time_s, load)
+        if self._pruned_day != time_s // 86_400:
+            self._pruned_day = time_s // 86_400
+            for file in directory.iterdir():
+                if file.stat().st_mtime < time_s - history.MAX_AGE_S:
+                    file.unlink()

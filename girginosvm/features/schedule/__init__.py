@@ -1,0 +1,28 @@
+"""Actions on a VM at fixed times."""
+
+from typing import Any, Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.schedule import commands, migrations, queries
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.schedule.reconciler import ScheduleReconciler  # only the agent needs it
+
+    return (ScheduleReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="schedule",
+    resolvers={"schedule": queries.find_id},
+    object_names={"schedule": "SELECT id, id AS name FROM schedule"},
+    actions=(queries.ListSchedules, commands.AddSchedule, commands.RemoveSchedule, commands.RunSchedule),
+    migrations=migrations.MIGRATIONS,
+    reconcilers=_reconcilers,
+    event_messages={
+        "schedule.added": "VM {name} got the schedule {what} at {cron}",
+        "schedule.removed": "the schedule {what} at {cron} of VM {name} was deleted",
+        "schedule.missed": "the scheduled {what} of VM {name} at {time} was missed",
+        "schedule.failed": "the scheduled {what} of VM {name} was refused: {why}",
+    },
+)

@@ -1,0 +1,152 @@
+"""Commands that add, delete and run schedules."""
+
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, Problem, Unavailable
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.features.node import service as nodes
+from girginosvm.features.schedule import service
+from girginosvm.features.schedule.cron import parse_cron
+from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, plan_snapshot, supports_snapshots
+from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
+from girginosvm.features.vm.service import get_vm
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+MAX_SCHEDULES: Final = 20
+MAX_DELAY_MS: Final = 600_000  # a later run would surprise its user
+_DEFAULT_KEEP: Final = 7
+
+
+def _invalid(pointer: str, detail: str) -> Invalid:
+    return Invalid("schedule-invalid", detail, errors=(FieldError(pointer, detail),))
+
+
+@action(
+    "POST /v1/vms/{vm}/schedules",
+    cli="schedule add",
+    permission="schedule.change",
+    summary="Start, stop, reboot or snapshot a VM at fixed times",
+    audit="add a schedule to VM {vm}",
+    response=dict[str, str],
+    status=201,
+    levels=(2,),
+    examples=(
+        'girginosvm schedule add web01 --action stop --cron "0 22 * * *"',
+        'girginosvm schedule add web01 --action snapshot --cron "30 3 * * *" --keep 7',
+    ),
+)
+class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"}):
+    """Times are in UTC. Each run happens once. One that is more than 10 minutes late, as after an outage, is recorded
+    as missed instead."""
+
+    vm: VmRef
+    what: Annotated[Literal["start", "stop", "reboot", "snapshot"], field("What to do.")]
+    cron: Annotated[str, field("Minute, hour, day, month and weekday, as in crontab; UTC.", max_length=100)]
+    keep: Annotated[
+        int, field("How many of its snapshots stay; older ones are deleted. 0: seven.", ge=0, le=MAX_SNAPSHOTS - 1)
+    ] = 0
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
+        if self.keep and self.what != "snapshot":
+            raise _invalid("/keep", "--keep is for snapshots only")
+        if self.what == "snapshot" and (row["adopted"] or not supports_snapshots(tx, self.vm)):
+            raise Conflict("snapshot-unsupported", f"the disks of VM {row['name']} cannot have snapshots")
+        if len(service.schedules_of(tx, self.vm)) >= MAX_SCHEDULES:
+            raise _invalid("/vm", f"VM {row['name']} has {MAX_SCHEDULES} schedules, which is the limit")
+        keep = (self.keep or _DEFAULT_KEEP) if self.what == "snapshot" else 0
+        schedule = service.ImportedSchedule(tx.new_id(), self.what, cron, keep)
+        try:
+            next_ms = service.insert_schedule(tx, self.vm, schedule)
+        except ValueError as error:
+            raise _invalid("/cron", f"cannot use the cron expression {cron!r}: {error}") from error
+        text = event_text("schedule.added", name=row["name"], what=self.what, cron=cron)
+        tx.event("schedule.added", "vm", self.vm, text)
+        return {"schedule": schedule.id, "next_at": rfc3339(next_ms)}
+
+
+@action(
+    "DELETE /v1/schedules/{schedule}",
+    cli="schedule rm",
+    permission="schedule.change",
+    summary="Delete a schedule",
+    audit="delete schedule {schedule}",
+    response=dict[str, str],
+    levels=(2,),
+)
+class RemoveSchedule(Command, frozen=True, kw_only=True):
+    """Its snapshots stay."""
+
+    schedule: Annotated[
+        str, field("ID of the schedule, as `schedule list` has it.", resource="schedule", max_length=63)
+    ]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        row = tx.one("SELECT * FROM schedule WHERE id = ?", (self.schedule,))
+        if row is None:
+            raise NotFound("schedule-missing", f"there is no schedule {self.schedule}")
+        tx.execute("DELETE FROM schedule WHERE id = ?", (self.schedule,))
+        text = event_text("schedule.removed", name=get_vm(tx, row["vm"])["name"], what=row["what"], cron=row["cron"])
+        tx.event("schedule.removed", "vm", row["vm"], text)
+        return {"schedule": self.schedule}
+
+
+@action(
+    "POST /v1/schedules/{schedule}/run",
+    permission="schedule.report",
+    summary="Run a schedule that is due",
+    audit="run schedule {schedule}",
+    response=dict[str, str],
+    levels=(2,),
+)
+class RunSchedule(Command, frozen=True, kw_only=True):
+    """Sent by the VM's node. The same entry sets the next time, so a run happens once, however often it is sent."""
+
+    schedule: Annotated[str, field("ID of the schedule.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        row = tx.one("SELECT * FROM schedule WHERE id = ? AND next_ms <= ?", (self.schedule, tx.log_time_ms))
+        if row is None:
+            return {"result": "not-due"}
+        vm, cron, due_ms = get_vm(tx, row["vm"]), parse_cron(row["cron"]), row["next_ms"]
+        names, result, operation = {"name": vm["name"], "what": row["what"]}, "missed", ""
+        if due_ms < tx.log_time_ms - MAX_DELAY_MS:  # one event for all that were missed
+            tx.event("schedule.missed", "vm", vm["id"], event_text("schedule.missed", time=rfc3339(due_ms), **names))
+            next_ms = cron.next_after(tx.log_time_ms - MAX_DELAY_MS)
+        else:
+            next_ms = cron.next_after(tx.log_time_ms)
+            try:
+                operation = _start(tx, row, vm)
+                result = "done" if operation else "skipped"
+            except Problem as problem:  # raised before any change
+                if isinstance(problem, Unavailable) or problem.code in ("vm-migrating", "node-unheard"):
+                    return {"result": "busy"}
+                result = "refused"
+                tx.event("schedule.failed", "vm", vm["id"], event_text("schedule.failed", why=problem.detail, **names))
+        tx.execute(
+            "UPDATE schedule SET next_ms = ?, last_ms = ?, result = ?, operation = ? WHERE id = ?",
+            (next_ms, due_ms, result, operation, self.schedule),
+        )
+        return {"result": result}
+
+
+def _start(tx: Tx, schedule: Row, vm: Row) -> str:
+    """Returns the operation, or nothing if the VM is in that state already."""
+    if schedule["what"] == "snapshot":
+        task = plan_snapshot(tx, tasks.get_own_vm(tx, vm["id"]))
+        task = msgspec.structs.replace(task, schedule=schedule["id"], keep=schedule["keep"])
+        return tasks.start_task(tx, vm, task).operation
+    if vm["doomed"] or (tasks.kept_power(tx, vm) == "on") == (schedule["what"] == "start"):
+        return ""
+    commands: dict[str, type[StartVm | StopVm | RebootVm]] = {"start": StartVm, "stop": StopVm, "reboot": RebootVm}
+    with tx.as_version(2):
+        return commands[schedule["what"]](vm=vm["id"]).apply(tx).operation

@@ -1,0 +1,82 @@
+"""Five-field cron expressions in UTC, as in crontab(5). Pure.
+
+Not a library: entries of the log depend on the result, so it must never change with an update.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, date, datetime, timedelta
+from typing import Final, NamedTuple
+
+_MINUTE_MS: Final = 60_000
+_SEARCHED_DAYS: Final = 8 * 366 + 1  # from one 29 February to the next
+_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
+# Name, lowest and highest value, and the names of the values from the lowest on.
+_FIELDS: Final = (
+    ("minute", 0, 59, ()),
+    ("hour", 0, 23, ()),
+    ("day", 1, 31, ()),
+    ("month", 1, 12, _MONTHS),
+    ("weekday", 0, 7, _WEEKDAYS),
+)
+_SHORT_FORMS: Final = {"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *"}
+_PART: Final = re.compile(r"(\*|(\w+)(?:-(\w+))?)(?:/(\d+))?", re.ASCII)
+
+
+class Cron(NamedTuple):
+    """``needs_both``: day and weekday must match. If neither begins with ``*``, one of them is enough."""
+
+    minutes: list[int]
+    hours: list[int]
+    days: list[int]
+    months: list[int]
+    weekdays: list[int]
+    needs_both: bool
+
+    def next_after(self, time_ms: int) -> int:
+        """The first matching minute after this time. Raises ValueError if there is none."""
+        first_day = datetime.fromtimestamp(time_ms // 1000, UTC).date()
+        for day in (first_day + timedelta(number) for number in range(_SEARCHED_DAYS)):
+            midnight_ms = (day - date(1970, 1, 1)).days * 1440 * _MINUTE_MS
+            for hour in self.hours if self._matches(day) else ():
+                for minute in self.minutes:
+                    if (due_ms := midnight_ms + (60 * hour + minute) * _MINUTE_MS) > time_ms:
+                        return due_ms
+        raise ValueError("no date matches it")
+
+    def _matches(self, day: date) -> bool:
+        matches = day.day in self.days, any(weekday % 7 == day.isoweekday() % 7 for weekday in self.weekdays)
+        return day.month in self.months and (all(matches) if self.needs_both else any(matches))
+
+
+def parse_cron(text: str) -> Cron:
+    """Raises ValueError with the reason."""
+    text = text.strip().lower()
+    words = _SHORT_FORMS.get(text, text).split()
+    if len(words) != len(_FIELDS):
+        raise ValueError(f"it has {len(words)} fields instead of five: minute, hour, day, month and weekday")
+    minutes, hours, days, months, weekdays = (_values(word, *field) for word, field in zip(words, _FIELDS, strict=True))
+    return Cron(minutes, hours, days, months, weekdays, words[2].startswith("*") or words[4].startswith("*"))
+
+
+def _values(word: str, name: str, lowest: int, highest: int, names: tuple[str, ...]) -> list[int]:
+    def number(text: str) -> int:
+        value = lowest + names.index(text) if text in names else int(text) if text.isdecimal() else -1
+        if not lowest <= value <= highest:
+            raise ValueError(f"the {name} {text} is not from {lowest} to {highest}")
+        return value
+
+    values: set[int] = set()
+    for part in word.split(","):
+        match = _PART.fullmatch(part)
+        if match is None or (match[4] and not int(match[4])):
+            raise ValueError(f"the {name} {part!r} is neither *, a value nor a range, with an optional /step")
+        first = number(match[2]) if match[2] else lowest
+        last = number(match[3]) if match[3] else first if match[2] and not match[4] else highest
+        last = 7 if names is _WEEKDAYS and last == 0 < first else last  # mon-sun
+        if last < first:
+            raise ValueError(f"the range {part} ends before it begins")
+        values.update(range(first, last + 1, int(match[4] or 1)))
+    return sorted(values)

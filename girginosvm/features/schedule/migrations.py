@@ -1,0 +1,23 @@
+"""The table of schedules."""
+
+from typing import Final
+
+from girginosvm.core.registry import Migration
+
+MIGRATIONS: Final = (
+    Migration(
+        1,
+        """
+CREATE TABLE schedule (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, what TEXT NOT NULL, cron TEXT NOT NULL,
+  keep INTEGER NOT NULL, next_ms INTEGER NOT NULL, last_ms INTEGER NOT NULL, result TEXT NOT NULL,
+  operation TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX schedule_vm ON schedule (vm);
+CREATE TRIGGER schedule_vm_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM schedule WHERE vm = old.id;
+END;
+""",
+        level=2,
+    ),
+)

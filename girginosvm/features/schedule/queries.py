@@ -1,0 +1,63 @@
+"""Lists the schedules of a VM."""
+
+import msgspec
+
+from girginosvm.core.action import Query, action
+from girginosvm.core.fields import VmRef
+from girginosvm.features.schedule.service import schedules_of
+from girginosvm.features.timestamps import rfc3339
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+
+
+class Schedule(msgspec.Struct, frozen=True, kw_only=True):
+    """``last_result``: `running`, `done`, `failed`, `refused`, `missed`, `skipped` (there was nothing to do), or empty.
+    The history of the VM has the reason."""
+
+    id: str
+    action: str
+    cron: str
+    keep: int
+    next_at: str
+    last_at: str | None
+    last_result: str
+
+
+class Schedules(msgspec.Struct, frozen=True):
+    """The oldest first."""
+
+    items: list[Schedule]
+
+
+def find_id(reader: Reader, text: str) -> str | None:
+    """Schedules have no name."""
+    return text if reader.level > 1 and reader.one("SELECT 1 FROM schedule WHERE id = ?", (text,)) else None
+
+
+def _to_response(reader: Reader, row: Row) -> Schedule:
+    operation = reader.one("SELECT state FROM operation WHERE id = ?", (row["operation"],))
+    return Schedule(
+        id=row["id"],
+        action=row["what"],
+        cron=row["cron"],
+        keep=row["keep"],
+        next_at=rfc3339(row["next_ms"]),
+        last_at=rfc3339(row["last_ms"]) if row["last_ms"] else None,
+        last_result=operation["state"] if operation else row["result"],
+    )
+
+
+@action(
+    "GET /v1/vms/{vm}/schedules",
+    cli="schedule list",
+    permission="schedule.read",
+    summary="List the schedules of a VM",
+    response=Schedules,
+)
+class ListSchedules(Query, frozen=True, kw_only=True):
+    """Each with its next run, and the result of its last one."""
+
+    vm: VmRef
+
+    def fetch(self, reader: Reader) -> Schedules:
+        return Schedules([_to_response(reader, row) for row in schedules_of(reader, self.vm)])

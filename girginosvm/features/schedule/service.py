@@ -1,0 +1,32 @@
+"""What other features use of schedules."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.features.schedule.cron import parse_cron
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+class ImportedSchedule(msgspec.Struct, frozen=True):
+    """A schedule of a VM that joins the cluster with its node."""
+
+    id: str
+    what: str
+    cron: str
+    keep: int
+
+
+def schedules_of(db: Reader | Tx, vm: str) -> list[Row]:
+    """The oldest first."""
+    return db.all("SELECT * FROM schedule WHERE vm = ? ORDER BY created_index, id", (vm,)) if db.level > 1 else []
+
+
+def insert_schedule(tx: Tx, vm: str, schedule: ImportedSchedule) -> int:
+    """Returns the time of its first run."""
+    next_ms = parse_cron(schedule.cron).next_after(tx.log_time_ms)
+    columns = msgspec.structs.asdict(schedule)
+    tx.insert("schedule", created_index=tx.index, vm=vm, next_ms=next_ms, last_ms=0, result="", operation="", **columns)
+    return next_ms

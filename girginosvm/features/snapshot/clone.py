@@ -1,0 +1,130 @@
+"""The command that copies a VM. The source has the task that copies the disks, and the clone one that waits for it."""
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict
+from girginosvm.core.fields import Name, VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.core.pool_paths import default_format, disk_path
+from girginosvm.features.firewall import service as firewalls
+from girginosvm.features.network import service as networks
+from girginosvm.features.node import service as nodes
+from girginosvm.features.node.placement_types import PlacementRequest
+from girginosvm.features.snapshot import service
+from girginosvm.features.snapshot.commands import supports_snapshots
+from girginosvm.features.storage import service as storage
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.rows import check_name_free, insert_vm
+from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
+    """The clone does not start from disks that are half copied. After a failure it is deleted."""
+
+    kind = "vm.clone"
+    has_runner = False
+
+    source: str
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        tx.event("vm.cloned", "vm", vm["id"], event_text("vm.cloned", name=vm["name"], source=self.source))
+        return True
+
+    def cancel(self, tx: Tx, vm: Row) -> None:
+        tx.execute("UPDATE vm SET doomed = 'purge', generation = generation + 1 WHERE id = ?", (vm["id"],))
+
+
+class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
+    """``snapshot``: the one to copy from; empty: the VM is off. ``is_temporary``: the task creates and deletes it."""
+
+    kind = "vm.copy"
+    pauses_guest = True
+
+    clone: str
+    snapshot: str
+    is_temporary: bool
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        tasks.complete_task(tx, self.clone, {})
+        return False
+
+    def fail(self, tx: Tx, vm: Row, code: str, problem: str) -> None:
+        tasks.cancel_task(tx, self.clone, code, problem)
+
+
+@action(
+    "POST /v1/vms/{vm}/clone",
+    cli="vm clone",
+    permission="vm.create",
+    summary="Create a VM as a copy of another one",
+    audit="clone VM {vm} as {name}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    positionals=("name",),
+    examples=("girginosvm vm clone web01 web02", "girginosvm vm clone web01 test --snapshot pre-upgrade"),
+)
+class CloneVm(Command, frozen=True, kw_only=True):
+    """The clone is on the same node, with full copies of the disks, the same firewall and new addresses. cloud-init
+    runs again in it. The source keeps running; requests to stop or change it wait until the disks are copied."""
+
+    vm: VmRef
+    name: Annotated[Name, field("Name of the new VM.")]
+    snapshot: Annotated[str, field("Snapshot to copy; empty: the present state.", max_length=63)] = ""
+    start: Annotated[bool, field("Start the clone.")] = True
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        source = tasks.get_own_vm(tx, self.vm)
+        check_name_free(tx, source["project"], self.name)
+        is_temporary = not self.snapshot and supports_snapshots(tx, self.vm)
+        if not (self.snapshot or is_temporary) and (source["power"] == "on" or tasks.has_guest(tx, self.vm)):
+            detail = f"VM {source['name']} can only be cloned while it is off: its disks cannot have snapshots"
+            raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source['name']}")
+        snapshot = service.get_snapshot(tx, self.vm, self.snapshot)["id"] if self.snapshot else ""
+        clone = tx.new_id()
+        self._insert_clone(tx, source, clone)
+        task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)
+        tasks.start_task(tx, source, task)
+        return tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source["name"]))
+
+    def _insert_clone(self, tx: Tx, source: Row, clone: str) -> None:
+        disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
+        pool = storage.pool_capacity(tx, disks[0]["pool"])
+        request = PlacementRequest(
+            memory_bytes=source["memory_bytes"],
+            disk_bytes=sum(disk["size_bytes"] for disk in disks),
+            pool=pool.name,
+            firmware=source["firmware"],
+            node=source["node"],
+        )
+        save_placement(tx, clone, source["node"], 1, nodes.place(tx, request, pool.nodes, {}).candidates)
+        copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
+        insert_vm(
+            tx,
+            clone,
+            name=self.name,
+            generation=1,
+            power="on" if self.start else "off",
+            ssh_keys=tuple(msgspec.json.decode(source["ssh_keys"])),
+            tags=tuple(msgspec.json.decode(source["tags"])),
+            created_at_ms=tx.log_time_ms,
+            **{name: source[name] for name in copied},
+        )
+        for number, disk in enumerate(disks):
+            disk_format = default_format(pool.path)
+            columns = {"path": disk_path(pool.path, f"{clone}-{number}", disk_format), "format": disk_format}
+            columns |= {"pool": disks[0]["pool"], "size_bytes": disk["size_bytes"], "image": "", "image_format": ""}
+            tx.insert("vm_disk", vm=clone, n=number, full_copy=1, **columns)
+        for number, nic in enumerate(tx.all("SELECT network FROM vm_nic WHERE vm = ? ORDER BY n", (self.vm,))):
+            lease = networks.lease(tx, nic["network"], vm=clone, nic=number, project=source["project"])
+            tap = tap_name(clone, number)
+            tx.insert("vm_nic", vm=clone, n=number, mac=lease.mac, address=lease.address, tap=tap, **nic)
+        firewalls.copy_policy(tx, self.vm, clone)
+        store_options(tx, clone, VmOptions(limits=get_options(tx, self.vm).limits))

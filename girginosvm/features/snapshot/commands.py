@@ -1,0 +1,222 @@
+"""Commands that create, revert and delete snapshots. A snapshot has a row only while it is complete."""
+
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict
+from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
+from girginosvm.core.messages import event_text
+from girginosvm.features.snapshot import service
+from girginosvm.features.snapshot.queries import SnapshotRef
+from girginosvm.features.storage import service as storage
+from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+MAX_SNAPSHOTS: Final = 64
+
+
+def supports_snapshots(tx: Tx, vm: str) -> bool:
+    """Whether all disks of a VM are qcow2 files."""
+    return not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND format <> 'qcow2' LIMIT 1", (vm,))
+
+
+def _hardware(tx: Tx, vm: Row) -> str:
+    """What the guest in saved memory has. With other addresses, its filter would block it."""
+    nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm["id"],))
+    options = get_options(tx, vm["id"])
+    parts = (vm["vcpu"], vm["memory_bytes"], vm["firmware"], options.iso, options.instance)
+    return " ".join(map(str, (*parts, *(f"{nic['mac']}={nic['address']}" for nic in nics))))
+
+
+def _record(tx: Tx, kind: str, vm: Row, snapshot: str) -> None:
+    tx.event(kind, "vm", vm["id"], event_text(kind, name=vm["name"], snapshot=snapshot))
+
+
+class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
+    """``available_bytes``: what the pool can reserve for it. ``keep``: how many its schedule keeps."""
+
+    kind = "vm.snapshot"
+    pauses_guest = True
+
+    id: str
+    name: str
+    note: str
+    memory_path: str
+    available_bytes: int
+    schedule: str = ""
+    keep: int = 0
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        snapshot = service.ImportedSnapshot(
+            id=self.id,
+            name=self.name,
+            note=self.note,
+            consistency=str(result["consistency"]),
+            memory_path=self.memory_path,
+            hardware=_hardware(tx, vm),
+            schedule=self.schedule,
+            booked_bytes=int(result["allocated_bytes"]),
+            at_ms=tx.log_time_ms,
+        )
+        service.insert_snapshot(tx, vm["id"], vm["node"], snapshot)
+        _record(tx, "vm.snapshot-created", vm, self.name)
+        own = [row for row in service.snapshots_of(tx, vm["id"]) if self.keep and row["schedule"] == self.schedule]
+        if expired := own[: -self.keep]:
+            tasks.start_task(tx, vm, DeleteSnapshotsTask.of(expired))
+        return False
+
+
+def plan_snapshot(tx: Tx, vm: Row, *, name: str = "", note: str = "", memory: bool = False) -> CreateSnapshotTask:
+    """Check everything, and change nothing. Without a name, the snapshot is named after the time."""
+    disks = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm["id"],))
+    if not supports_snapshots(tx, vm["id"]) or len({disk["pool"] for disk in disks}) > 1:
+        detail = f"VM {vm['name']} cannot have snapshots: its disks must be unreplicated files in one storage pool"
+        raise Conflict("snapshot-unsupported", detail)
+    name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
+    existing = service.snapshots_of(tx, vm["id"])
+    if any(row["name"] == name for row in existing):
+        raise Conflict("snapshot-exists", f"VM {vm['name']} already has a snapshot named {name}")
+    if len(existing) >= MAX_SNAPSHOTS:
+        raise Conflict("vm-has-snapshots", f"VM {vm['name']} has {MAX_SNAPSHOTS} snapshots, which is the limit")
+    if memory and not tasks.has_guest(tx, vm["id"]):
+        raise Conflict("vm-off", f"VM {vm['name']} has no memory to save: it is off", hint="leave out --memory")
+    if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm["id"],)):
+        detail = f"cannot save the memory of VM {vm['name']}: it has changes that need a restart"
+        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm['name']}")
+    available_bytes = require_space(tx, vm["node"], disks[0]["pool"], vm["memory_bytes"] if memory else 0)
+    snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0]["pool"])["path"]
+    memory_path = f"{directory}/{vm['id']}-{snapshot}.memory" if memory else ""
+    return CreateSnapshotTask(
+        id=snapshot, name=name, note=note, memory_path=memory_path, available_bytes=available_bytes
+    )
+
+
+@action(
+    "POST /v1/vms/{vm}/snapshots",
+    cli="vm snapshot create",
+    permission="vm.snapshot",
+    summary="Create a snapshot of all disks of a VM",
+    audit="create a snapshot of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    examples=("girginosvm vm snapshot create web01 --name pre-upgrade",),
+)
+class CreateSnapshot(Command, frozen=True, kw_only=True):
+    """The guest agent, if there is one, flushes the file systems first. A VM with snapshots cannot move to another node
+    or get other disks. A snapshot is no backup: it is lost with the disk."""
+
+    vm: VmRef
+    name: Annotated[
+        str,
+        field(
+            "Name of the snapshot; empty: the time.",
+            pattern=f"^$|{IMAGE_NAME_PATTERN}",
+            pattern_help="letters, digits and . _ -, a letter or digit at both ends, at most 63 characters",
+            max_length=63,
+        ),
+    ] = ""
+    memory: Annotated[bool, field("Also save the memory. The guest is paused while it is written.")] = False
+    note: Annotated[str, field("A note, as free text.", max_length=500)] = ""
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = tasks.get_own_vm(tx, self.vm)
+        return tasks.start_task(tx, row, plan_snapshot(tx, row, name=self.name, note=self.note, memory=self.memory))
+
+
+class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
+    """The guest does not run again before the log has the end of this task."""
+
+    kind = "vm.revert"
+
+    id: str
+    name: str
+    memory_path: str
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        _record(tx, "vm.snapshot-reverted", vm, self.name)
+        return True
+
+    def cancel(self, tx: Tx, vm: Row) -> None:
+        """Some disks may have been reverted. Then the VM must not start by itself."""
+        tx.execute("UPDATE vm SET power = 'off', generation = generation + 1 WHERE id = ?", (vm["id"],))
+
+
+@action(
+    "POST /v1/vms/{vm}/snapshots/{snapshot}/revert",
+    cli="vm snapshot revert",
+    permission="vm.snapshot",
+    summary="Return a VM to a snapshot; all later changes of its disks are lost",
+    audit="revert VM {vm} to snapshot {snapshot}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    destructive=True,
+    examples=("girginosvm vm snapshot revert web01 --name pre-upgrade",),
+)
+class RevertSnapshot(Command, frozen=True, kw_only=True):
+    """A running VM is powered off, and boots again. With saved memory the guest continues where it was, also if the VM
+    is off now. All snapshots stay, also later ones."""
+
+    vm: VmRef
+    snapshot: SnapshotRef
+    memory: Annotated[bool, field("Use the saved memory, if the snapshot has it.")] = True
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
+        memory_path = snapshot["memory_path"] if self.memory else ""
+        if memory_path and snapshot["hardware"] != _hardware(tx, row):
+            detail = f"the memory in snapshot {snapshot['name']} does not fit: VM {row['name']} was changed since"
+            raise Conflict("snapshot-unsupported", detail, hint="--no-memory reverts the disks, and boots from them")
+        if memory_path:
+            columns = "power = 'on', stop_mode = '', stop_by_ms = 0, generation = generation + 1"
+            tx.execute(f"UPDATE vm SET {columns} WHERE id = ?", (self.vm,))
+        task = RevertSnapshotTask(id=snapshot["id"], name=snapshot["name"], memory_path=memory_path)
+        return tasks.start_task(tx, row, task)
+
+
+class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
+    """``memory_paths`` has the file of each snapshot, by its id."""
+
+    kind = "vm.snapshot-delete"
+
+    memory_paths: dict[str, str]
+
+    @classmethod
+    def of(cls, snapshots: list[Row]) -> "DeleteSnapshotsTask":
+        """The task for these rows."""
+        return cls(memory_paths={row["id"]: row["memory_path"] for row in snapshots})
+
+    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+        for snapshot in self.memory_paths:
+            _record(tx, "vm.snapshot-deleted", vm, service.get_snapshot(tx, vm["id"], snapshot)["name"])
+            tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
+        return False
+
+
+@action(
+    "DELETE /v1/vms/{vm}/snapshots/{snapshot}",
+    cli="vm snapshot rm",
+    permission="vm.snapshot",
+    summary="Delete a snapshot",
+    audit="delete snapshot {snapshot} of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(2,),
+    destructive=True,
+    examples=("girginosvm vm snapshot rm web01 --name pre-upgrade",),
+)
+class DeleteSnapshot(Command, frozen=True, kw_only=True):
+    """The VM keeps running, with its present data."""
+
+    vm: VmRef
+    snapshot: SnapshotRef
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = tasks.get_own_vm(tx, self.vm)
+        return tasks.start_task(tx, row, DeleteSnapshotsTask.of([service.get_snapshot(tx, self.vm, self.snapshot)]))

@@ -1,0 +1,70 @@
+"""Creates, reverts, deletes and copies snapshots on the VM's host."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Final
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.units import format_size
+from girginosvm.core.vm_types import SnapshotSpec
+from girginosvm.features.snapshot.clone import CopyDisksTask
+from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
+from girginosvm.features.vm import plan as plans
+from girginosvm.features.vm.load_desired import desired_vm
+from girginosvm.features.vm.step_runner import disk_spec
+from girginosvm.features.vm.task_runner import TaskContext
+from girginosvm.features.vm.tasks import TaskResult
+
+
+def _spec(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSpec:
+    disks = tuple(disk_spec(work.vm, disk) for disk in work.vm.disks)
+    memory_path = memory_path and work.node.host_path(memory_path)
+    return SnapshotSpec(vm=work.vm.id, id=snapshot, disks=disks, memory_path=memory_path)
+
+
+async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
+    """After a failure nothing of it is left."""
+    host, spec = work.node.host, _spec(work, task.id, task.memory_path)
+    allocated = {volume.path: volume.allocated_bytes for volume in await host.volumes.observe(work.vm.disks[0].pool)}
+    allocated_bytes = sum(min(disk.size_bytes, allocated.get(disk.path, 0)) for disk in work.vm.disks)
+    try:
+        if allocated_bytes > task.available_bytes:
+            sizes = f"{format_size(allocated_bytes)}, and its pool has {format_size(task.available_bytes)} left"
+            raise HostError("pool-full", f"no snapshot was created: it can grow to {sizes}")
+        return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
+    except HostError:
+        with contextlib.suppress(HostError):
+            await host.snapshots.delete(spec)
+        raise
+
+
+async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
+    await work.node.host.snapshots.revert(_spec(work, task.id, task.memory_path))
+
+
+async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
+    for snapshot, memory_path in task.memory_paths.items():
+        await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))
+
+
+async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
+    snapshots, spec = work.node.host.snapshots, _spec(work, task.snapshot)
+    clone = await work.node.read(lambda reader: desired_vm(reader, work.node, task.clone))
+    try:
+        if task.is_temporary:
+            await snapshots.create(spec)
+        for source, target in zip(spec.disks, clone.disks, strict=True):
+            await work.steps.run(clone, plans.EnsureVolume(target))
+            await snapshots.export(task.snapshot, source, disk_spec(clone, target))
+    finally:
+        if task.is_temporary:
+            await snapshots.delete(spec)
+
+
+RUNNERS: Final[dict[type, object]] = {
+    CreateSnapshotTask: create_snapshot,
+    RevertSnapshotTask: _revert,
+    DeleteSnapshotsTask: _delete,
+    CopyDisksTask: _copy_disks,
+}

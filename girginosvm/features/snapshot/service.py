@@ -1,0 +1,51 @@
+"""What other features use of snapshots."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+class ImportedSnapshot(msgspec.Struct, frozen=True):
+    """A snapshot of a VM that joins the cluster with its node."""
+
+    id: str
+    name: str
+    note: str
+    consistency: str
+    memory_path: str
+    hardware: str
+    schedule: str
+    booked_bytes: int
+    at_ms: int
+
+
+def snapshots_of(db: Reader | Tx, vm: str) -> list[Row]:
+    """The oldest first."""
+    sql = "SELECT * FROM snapshot WHERE vm = ? ORDER BY at_ms, created_index, id"
+    return db.all(sql, (vm,)) if db.level > 1 else []
+
+
+def get_snapshot(db: Reader | Tx, vm: str, name: str) -> Row:
+    """The row of a snapshot, by name or id. Raises NotFound ``snapshot-missing``."""
+    for row in snapshots_of(db, vm):
+        if name in (row["name"], row["id"]):
+            return row
+    raise NotFound("snapshot-missing", f"the VM has no snapshot {name}", hint="girginosvm vm snapshot list VM")
+
+
+def require_no_snapshots(db: Reader | Tx, vm: Row, what: str) -> None:
+    """Raise Conflict ``vm-has-snapshots``. ``what`` continues "the VM cannot"."""
+    if snapshots_of(db, vm["id"]):
+        hint = f"delete them first: girginosvm vm snapshot list {vm['name']}"
+        raise Conflict("vm-has-snapshots", f"VM {vm['name']} cannot {what} while it has snapshots", hint=hint)
+
+
+def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> None:
+    """Its space is booked in the pool of the VM's disks."""
+    pool = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))[0]["pool"]
+    tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))

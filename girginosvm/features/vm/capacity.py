@@ -1,0 +1,35 @@
+"""Checks that the node of a VM has room for more of it."""
+
+from __future__ import annotations
+
+from girginosvm.core.errors import Conflict, ResourceExhausted
+from girginosvm.core.units import format_size
+from girginosvm.features.node import service as nodes
+from girginosvm.features.storage import service as storage
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+def require_space(tx: Tx, node: str, pool: str, size_bytes: int) -> int:
+    """Raise ResourceExhausted ``pool-full``. Returns what is available beyond ``size_bytes``."""
+    capacity = storage.pool_capacity(tx, pool)
+    space = capacity.nodes.get(node)
+    if space is None or space.problem or space.available_bytes < size_bytes:
+        free = format_size(max(0, space.available_bytes if space else 0))
+        why = (space.problem if space else "") or f"{format_size(size_bytes)} are needed, {free} are free"
+        name = nodes.node_name(tx, node)
+        raise ResourceExhausted("pool-full", f"storage pool {capacity.name} on {name} can't take the disks: {why}")
+    return space.available_bytes - size_bytes
+
+
+def require_capacity(tx: Tx, vm: Row, *, memory_bytes: int, firmware: str) -> None:
+    """Raise the reason why the VM's node lacks so much more memory, or this firmware."""
+    node = nodes.get_node(tx, vm["node"])
+    load = tx.one("SELECT memory_bytes FROM node_load WHERE node = ?", (vm["node"],)) or {"memory_bytes": 0}
+    free_bytes = max(0, node["memory_bytes"] - node["reserve_bytes"] - load["memory_bytes"])
+    if memory_bytes > free_bytes:
+        detail = f"node {node['name']} has {format_size(free_bytes)} of free memory, not {format_size(memory_bytes)}"
+        hint = f"move the VM to another node first: girginosvm vm migrate {vm['name']}"
+        raise ResourceExhausted("memory-short", detail, hint=hint)
+    if firmware and node["firmwares"] not in ("", "[]") and firmware not in node["firmwares"]:
+        raise Conflict("firmware-missing", f"node {node['name']} does not have the firmware {firmware}")

@@ -1,0 +1,36 @@
+"""Settings that few VMs have. A VM without a row in ``vm_option`` has the defaults."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.host_types import Limits
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+
+class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """``iso``: id of the image in its drive. ``instance``: how often cloud-init was told to run again; with
+    ``network_only``, the last time for the network only."""
+
+    limits: Limits = Limits()
+    iso: str = ""
+    boots_iso: bool = False
+    instance: int = 0
+    network_only: bool = False
+
+
+def decode_options(text: str | None) -> VmOptions:
+    """The options in a column."""
+    return msgspec.json.decode(text, type=VmOptions) if text else VmOptions()
+
+
+def get_options(db: Reader | Tx, vm: str) -> VmOptions:
+    """The options of a VM."""
+    row = db.one("SELECT options FROM vm_option WHERE vm = ?", (vm,)) if db.level > 1 else None
+    return decode_options(row["options"] if row else None)
+
+
+def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
+    """Replace them."""
+    tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))

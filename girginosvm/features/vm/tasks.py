@@ -1,0 +1,181 @@
+"""Work on a VM that is done once, such as a snapshot, and that its desired state cannot express.
+
+A VM has at most one task, and its reconciler does nothing else meanwhile. After a crash the task is run again, so each
+must be repeatable until its end is in the log. Requests to start, stop or delete the VM wait for that.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, ClassVar, Final
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, PreconditionFailed, Unavailable
+from girginosvm.core.fields import field
+from girginosvm.core.messages import event_text
+from girginosvm.features.node import service as nodes
+from girginosvm.features.operation import service as operations
+from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+TaskResult = dict[str, int | str]
+_TYPES: Final[dict[str, type[Task]]] = {}
+
+
+class Task(msgspec.Struct, frozen=True, kw_only=True):
+    """Its runner is the handler of its type in a manifest. ``kind`` is that of its operation, and is stored."""
+
+    kind: ClassVar[str]
+    pauses_guest: ClassVar[bool] = False
+    has_runner: ClassVar[bool] = True  # false: the task of another VM ends it
+
+    def __init_subclass__(cls) -> None:
+        _TYPES[cls.kind] = cls
+
+    def complete(self, tx: Tx, vm: Row, result: TaskResult) -> bool:
+        """Record what its runner has done. Returns whether the VM has to be defined or started again."""
+        return False
+
+    def cancel(self, tx: Tx, vm: Row) -> None:
+        """Undo what was recorded when it began."""
+
+    def fail(self, tx: Tx, vm: Row, code: str, problem: str) -> None:
+        """The same, for a task that passes the reason on."""
+        self.cancel(tx, vm)
+
+
+def _subject(vm: str, index: int) -> str:
+    """Each task has its own, so that one which follows another does not overtake it."""
+    return operations.part_of(vm, f"task-{index}")
+
+
+def decode_task(row: Row) -> Task:
+    """The task in a row of ``vm_task``."""
+    return msgspec.json.decode(row["task"], type=_TYPES[row["kind"]])
+
+
+def get_idle_vm(tx: Tx, vm: str) -> Row:
+    """The row of a VM whose node can change it now. Raises the reason otherwise."""
+    row = get_vm(tx, vm, allow_deleting=False)
+    require_not_migrating(tx, row)
+    if node := nodes.unreachable_name(tx, row["node"]):
+        raise Conflict("node-unheard", f"cannot change VM {row['name']} now: its node {node} is unreachable")
+    require_no_task(tx, row)
+    if busy := tx.one(
+        "SELECT kind FROM operation WHERE subject_id = ? AND state = 'running' ORDER BY id LIMIT 1", (vm,)
+    ):
+        raise _busy(row, busy["kind"])
+    return row
+
+
+def require_no_task(tx: Tx, row: Row) -> None:
+    """Raise Unavailable ``vm-busy``."""
+    if task := tx.one("SELECT kind FROM vm_task WHERE vm = ?", (row["id"],)):
+        raise _busy(row, task["kind"])
+
+
+def _busy(row: Row, kind: str) -> Unavailable:
+    detail = f"cannot change VM {row['name']} yet: {kind} has not ended"
+    return Unavailable("vm-busy", detail, hint="girginosvm operation list", retry_after_s=2)
+
+
+def get_own_vm(tx: Tx, vm: str) -> Row:
+    """The same for a change of disks or devices, which must exist and be those that girginosvm has created."""
+    row = get_idle_vm(tx, vm)
+    if row["adopted"]:
+        detail = f"VM {row['name']} was adopted: girginosvm does not change its disks and devices"
+        raise Conflict("vm-adopted", detail, hint="change it with virsh on its host")
+    if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND generation > 0", (vm,)):
+        hint = f"girginosvm vm show {row['name']} says why"
+        raise Conflict("vm-busy", f"VM {row['name']} has not been created on its node yet", hint=hint)
+    return row
+
+
+def has_guest(tx: Tx, vm: str) -> bool:
+    """Whether its node has reported the VM as running or paused."""
+    return bool(tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm,)))
+
+
+def start_task(tx: Tx, row: Row, task: Task) -> OperationStarted:
+    """``row`` is that of an idle VM."""
+    operation = operations.start(
+        tx,
+        kind=task.kind,
+        resource="vm",
+        subject_id=_subject(row["id"], tx.index),
+        name=row["name"],
+        node=row["node"],
+        generation=tx.index,
+    )
+    encoded = msgspec.json.encode(task).decode()
+    tx.insert("vm_task", vm=row["id"], created_index=tx.index, kind=task.kind, task=encoded, operation=operation)
+    return OperationStarted(row["id"], operation, row["node"])
+
+
+def kept_power(tx: Tx, row: Row) -> str:
+    """The desired power for a new generation that is no request to start: a guest that has shut down stays off."""
+    sql = "SELECT 1 FROM vm_found WHERE vm = ? AND generation = ? AND state = 'stopped' AND reason = 'shutdown'"
+    return "off" if tx.one(sql, (row["id"], row["generation"])) else str(row["power"])
+
+
+def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
+    """If the task has changed the VM, its operation ends when the VM has reached the new generation."""
+    row, stored = get_vm(tx, vm), _take_task(tx, vm)
+    if stored is None:
+        return
+    if decode_task(stored).complete(tx, row, result):
+        generation = row["generation"] + 1
+        tx.execute("UPDATE vm SET power = ?, generation = ? WHERE id = ?", (kept_power(tx, row), generation, vm))
+        operations.change_subject(tx, stored["operation"], vm, generation)
+    else:
+        operations.finish(tx, _subject(vm, stored["created_index"]), tx.index)
+
+
+def cancel_task(tx: Tx, vm: str, code: str, problem: str) -> None:
+    """Fail the task of a VM, if it has one."""
+    row, stored = get_vm(tx, vm), _take_task(tx, vm)
+    if stored is None:
+        return
+    decode_task(stored).fail(tx, row, code, problem)
+    operations.finish(tx, _subject(vm, stored["created_index"]), tx.index, code=code, problem=problem)
+    text = event_text("vm.task-failed", what=stored["kind"], name=row["name"], why=problem)
+    tx.event("vm.task-failed", "vm", vm, text)
+
+
+def _take_task(tx: Tx, vm: str) -> Row | None:
+    stored = tx.one("SELECT * FROM vm_task WHERE vm = ?", (vm,))
+    tx.execute("DELETE FROM vm_task WHERE vm = ?", (vm,))
+    return stored
+
+
+@action(
+    "POST /v1/vms/{vm}/task/report",
+    permission="vm.report",
+    summary="Report the beginning or the end of work on a VM",
+    audit="report work on VM {vm}",
+    response=dict[str, str],
+    levels=(2,),
+)
+class ReportTask(Command, frozen=True, kw_only=True):
+    """A node begins only after this entry. After a power failure, its own database may have a task that ended long
+    ago, and a second revert would discard what the guest has written since."""
+
+    vm: Annotated[str, field("ID of the VM.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    task: Annotated[int, field("Log index of the request.", ge=0)]
+    result: Annotated[dict[str, Any] | None, field("What was done; null at the beginning.")] = None
+    problem_code: Annotated[str, field("Error code, if it has failed.", max_length=64)] = ""
+    problem: Annotated[str, field("Description of the problem.", max_length=1000)] = ""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        sql = "SELECT 1 FROM vm_task t JOIN vm ON vm.id = t.vm WHERE t.vm = ? AND t.created_index = ? AND node = ?"
+        if not tx.one(sql, (self.vm, self.task, self.node)):
+            raise PreconditionFailed("generation-stale", f"the work on VM {self.vm} has ended already")
+        if self.problem_code:
+            cancel_task(tx, self.vm, self.problem_code, self.problem)
+        elif self.result is not None:
+            complete_task(tx, self.vm, self.result)
+        return {"vm": self.vm}

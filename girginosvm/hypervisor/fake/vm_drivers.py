@@ -1,0 +1,124 @@
+"""The drivers ``Devices``, ``Snapshots``, ``GuestAgents`` and ``Usage`` of the fake host."""
+
+from __future__ import annotations
+
+import time
+import zlib
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import DiskSpec, DomainSpec, PowerState
+from girginosvm.core.vm_types import Consistency, Counters, SnapshotSpec
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.host_counters import read_host_counters
+
+
+class FakeDevices:
+    """The interface ``Devices``."""
+
+    def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
+        self._state, self._domains = state, domains
+
+    async def update(self, spec: DomainSpec) -> None:
+        """See ``Devices``."""
+        await self._state.apply_faults("devices.update")
+        self._domains.update_devices(spec)
+
+    async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
+        """See ``Devices``."""
+        await self._state.apply_faults("devices.grow_disk")
+        with self._state.edit("volumes") as volumes:
+            volumes[disk.path] = max(volumes[disk.path], size_bytes)
+
+
+class FakeSnapshots:
+    """The section ``snapshots`` has the contents of the disks by snapshot. Tests can write those of a disk, by its
+    path, to the section ``contents``."""
+
+    def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
+        self._state, self._domains = state, domains
+
+    async def create(self, spec: SnapshotSpec) -> Consistency:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.create")
+        if spec.memory_path:
+            self._domains.require_running(spec.vm)
+        contents = self._state.section("contents")
+        with self._state.edit("snapshots") as snapshots:
+            snapshots[spec.id] = {disk.path: contents.get(disk.path, "") for disk in spec.disks}
+        return "memory" if spec.memory_path else "frozen" if self._domains.has_guest(spec.vm) else "stopped"
+
+    async def resume_guest(self, vm: str) -> None:
+        """``create`` is one step here, and leaves nothing frozen."""
+        await self._state.apply_faults("snapshots.resume_guest")
+
+    async def revert(self, spec: SnapshotSpec) -> None:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.revert")
+        snapshot = self._state.section("snapshots").get(spec.id)
+        if snapshot is None:
+            raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {spec.disks[0].path}")
+        self._domains.kill(spec.vm)
+        with self._state.edit("contents") as contents:
+            contents.update(snapshot)
+        if spec.memory_path:
+            self._domains.restore_paused(spec.vm)
+
+    async def delete(self, spec: SnapshotSpec) -> None:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.delete")
+        with self._state.edit("snapshots") as snapshots:
+            snapshots.pop(spec.id, None)
+
+    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.export")
+        found = self._state.section("snapshots")[snapshot] if snapshot else self._state.section("contents")
+        with self._state.edit("contents") as contents:
+            contents[target.path] = found.get(source.path, "")
+
+
+class FakeGuestAgents:
+    """The sections ``ssh_keys`` and ``passwords`` have what guests got, by ``VM USER``."""
+
+    def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
+        self._state, self._domains = state, domains
+
+    async def add_ssh_keys(self, vm: str, user: str, keys: tuple[str, ...]) -> None:
+        """See ``GuestAgents``."""
+        await self._state.apply_faults("guest_agents.add_ssh_keys")
+        self._domains.require_running(vm)
+        with self._state.edit("ssh_keys") as known:
+            known[f"{vm} {user}"] = list(dict.fromkeys((*known.get(f"{vm} {user}", ()), *keys)))
+
+    async def set_password(self, vm: str, user: str, password: str) -> None:
+        """See ``GuestAgents``. Only a checksum is kept."""
+        await self._state.apply_faults("guest_agents.set_password")
+        self._domains.require_running(vm)
+        with self._state.edit("passwords") as passwords:
+            passwords[f"{vm} {user}"] = zlib.crc32(password.encode())
+
+
+class FakeUsage:
+    """Each running VM has a constant load that follows from its id. The host is the real one."""
+
+    def __init__(self, domains: FakeDomains) -> None:
+        self._domains = domains
+
+    async def read(self) -> dict[str, Counters]:
+        """See ``Usage``."""
+        counters, now_ms = {"": read_host_counters()}, time.monotonic_ns() // 10**6
+        for domain in await self._domains.observe():
+            if domain.power is PowerState.RUNNING:
+                percent = 1 + zlib.crc32(domain.id.encode()) % 50
+                counters[domain.id] = Counters(
+                    cpus=domain.vcpu,
+                    cpu_ns=now_ms * domain.vcpu * percent * 10**4,
+                    memory_used_bytes=domain.memory_bytes * percent // 100,
+                    memory_bytes=domain.memory_bytes,
+                    read_bytes=now_ms * percent * 40,
+                    written_bytes=now_ms * percent * 20,
+                    received_bytes=now_ms * percent * 5,
+                    sent_bytes=now_ms * percent * 10,
+                )
+        return counters

@@ -1,0 +1,131 @@
+"""The driver ``Devices`` of a real host. Disks are recognized by their serial number, interfaces by their MAC."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from pathlib import Path
+from typing import Any, Final
+from xml.etree import ElementTree as ET
+
+import libvirt
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.domain_xml import disk_limits, domain_xml, network_limit, set_disk_path, source_path
+from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_managed
+from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage.directory_pool import disk_size
+
+_LIVE: Final = libvirt.VIR_DOMAIN_AFFECT_LIVE
+_RELEASE_TIMEOUT_S: Final = 60.0  # Linux waits 5 s before it releases a device
+_POLL_S: Final = 0.25
+
+
+class LibvirtDevices:
+    """The interface ``Devices``."""
+
+    def __init__(self, connection: LibvirtConnection) -> None:
+        self._connection = connection
+
+    async def update(self, spec: DomainSpec) -> None:
+        """See ``Devices``."""
+        await self._connection.call_separately(
+            f"changing the devices of {spec.domain_name}",
+            lambda connection: _update(connection, spec),
+            timeout_s=3 * _RELEASE_TIMEOUT_S,
+        )
+
+    async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
+        """See ``Devices``."""
+
+        def grow_in_use(connection: Any) -> bool:
+            domain = find_running(connection, vm)
+            if domain is None or disk.path not in map(source_path, _devices(domain.XMLDesc(0)).values()):
+                return False
+            if domain.blockInfo(disk.path)[0] < size_bytes:
+                domain.blockResize(disk.path, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
+            return True
+
+        if await self._connection.call(f"enlarging {disk.path}", grow_in_use):
+            return
+        try:
+            present_bytes = await asyncio.to_thread(disk_size, Path(disk.path), disk.format)
+        except OSError as error:
+            raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
+        if present_bytes < size_bytes:
+            await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
+
+
+def _devices(definition: str) -> dict[str, ET.Element]:
+    """Disks and interfaces, without the seed: a running guest keeps the one with which it has booted."""
+    root = ET.fromstring(definition)
+    disks = {
+        ISO_SERIAL if disk.get("device") == "cdrom" else disk.findtext("serial", ""): disk
+        for disk in root.iterfind("devices/disk")
+    }
+    nics = {mac.get("address", ""): nic for nic in root.iterfind("devices/interface") for mac in nic.iterfind("mac")}
+    return {key: disk for key, disk in disks.items() if key and not key.startswith(SEED_SERIAL)} | nics
+
+
+def _update(connection: Any, spec: DomainSpec) -> None:
+    domain = find_running(connection, spec.id)
+    if domain is None:
+        return
+    require_managed(domain, spec.generation)
+    present, wanted = _devices(domain.XMLDesc(0)), _devices(domain_xml(spec))
+    wanted.pop(ISO_SERIAL, None)  # a drive is added at the next start
+    if (drive := present.pop(ISO_SERIAL, None)) is not None and source_path(drive) != spec.iso:
+        _change_medium(domain, drive, spec.iso)
+    for key in sorted(present.keys() - wanted.keys()):
+        _detach(domain, key, present[key])
+    for key in sorted(wanted.keys() & present.keys()):
+        _set_limits(domain, key, present[key], spec.limits)
+    for key in sorted(wanted.keys() - present.keys()):
+        try:
+            domain.attachDeviceFlags(_text(wanted[key]), _LIVE)
+        except libvirt.libvirtError as error:
+            if "No more available PCI slots" not in str(error):
+                raise
+
+
+def _text(element: ET.Element) -> str:
+    return ET.tostring(element, encoding="unicode")
+
+
+def _change_medium(domain: Any, drive: ET.Element, path: str) -> None:
+    for child in (*drive.findall("source"), *drive.findall("backingStore")):
+        drive.remove(child)
+    if path:
+        ET.SubElement(drive, "source")
+        set_disk_path(drive, path)
+        for driver in drive.iterfind("driver"):
+            driver.set("type", "qcow2")
+    domain.updateDeviceFlags(_text(drive), _LIVE | libvirt.VIR_DOMAIN_DEVICE_MODIFY_FORCE)
+
+
+def _detach(domain: Any, key: str, device: ET.Element) -> None:
+    """QEMU only asks the guest. One that is still booting, or has crashed, does not answer."""
+    deadline_s = time.monotonic() + _RELEASE_TIMEOUT_S
+    try:
+        domain.detachDeviceFlags(_text(device), _LIVE)
+    except libvirt.libvirtError as error:
+        if "already in the process of unplug" not in str(error):
+            raise
+    while domain.isActive() and key in _devices(domain.XMLDesc(0)):
+        if time.monotonic() > deadline_s:
+            detail = f"the guest has not released the {device.tag} within {_RELEASE_TIMEOUT_S:.0f} s"
+            raise HostError("device-in-use", f"{detail}; repeat the command, or stop the VM first")
+        time.sleep(_POLL_S)
+
+
+def _set_limits(domain: Any, key: str, device: ET.Element, limits: Limits) -> None:
+    if device.tag == "disk":
+        values = disk_limits(limits)
+        if any(int(device.findtext(f"iotune/{name}", "0")) != value for name, value in values.items()):
+            domain.setBlockIoTune(source_path(device), values, _LIVE)
+    elif limits.network_mbit_s or device.find("bandwidth") is not None:
+        sides = ("inbound", "outbound")
+        values = {f"{side}.{name}": value for side in sides for name, value in network_limit(limits).items()}
+        domain.setInterfaceParameters(key, values, _LIVE)

@@ -1,0 +1,183 @@
+"""The driver ``Snapshots`` of a real host: snapshots inside qcow2 files (``docs/adr/0018-snapshots.md``).
+
+libvirt makes those of a running VM only together with its memory, and not with UEFI. So QEMU is asked directly.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, TypeVar
+from xml.etree import ElementTree as ET
+
+import libvirt
+import libvirt_qemu
+import msgspec
+
+from girginosvm.core.durable_files import fsync_path
+from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import DiskSpec
+from girginosvm.core.vm_types import Consistency, SnapshotSpec
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
+from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
+from girginosvm.hypervisor.storage import qemu_img
+
+_TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest
+_FREEZE_TIMEOUT_S: Final = 60
+AnswerT = TypeVar("AnswerT")
+
+
+class LibvirtSnapshots:
+    """The interface ``Snapshots``."""
+
+    def __init__(self, connection: LibvirtConnection) -> None:
+        self._connection = connection
+
+    async def create(self, spec: SnapshotSpec) -> Consistency:
+        """See ``Snapshots``."""
+        await self.delete(spec)
+        consistency = await self._with_guest(spec.vm, "creating a snapshot", lambda domain: _create(domain, spec))
+        if consistency is None and spec.memory_path:
+            raise HostError("domain-off", "cannot save the memory of the VM: it is not running")
+        for disk in spec.disks:
+            if consistency is None or disk.path not in await self._open_paths(spec.vm):
+                await qemu_img.change_disk("snapshot", "-c", spec.id, *qemu_img.qcow2_options(disk.path))
+        return consistency or "stopped"
+
+    async def resume_guest(self, vm: str) -> None:
+        """See ``Snapshots``."""
+        await self._with_guest(vm, "resuming the guest", _resume)
+
+    async def revert(self, spec: SnapshotSpec) -> None:
+        """See ``Snapshots``. Nothing is changed unless all parts of the snapshot exist."""
+        missing = [disk.path for disk in spec.disks if spec.id not in await qemu_img.list_snapshots(disk.path)]
+        if spec.memory_path and not Path(spec.memory_path).exists():
+            missing.append(spec.memory_path)
+        if missing:
+            raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {missing[0]}")
+        await self._with_guest(spec.vm, "powering off", lambda domain: domain.destroy())
+        for disk in spec.disks:
+            await qemu_img.change_disk("snapshot", "-a", spec.id, *qemu_img.qcow2_options(disk.path))
+        if spec.memory_path:
+            await self._connection.call_separately(
+                f"loading the memory of {spec.vm}",
+                lambda connection: _load_memory(connection, spec),
+                timeout_s=_TIMEOUT_S,
+            )
+
+    async def delete(self, spec: SnapshotSpec) -> None:
+        """See ``Snapshots``."""
+        await self._with_guest(spec.vm, "deleting a snapshot", lambda domain: _delete(domain, spec))
+        in_use = await self._open_paths(spec.vm)
+        for disk in spec.disks:
+            if disk.path not in in_use and spec.id in await qemu_img.list_snapshots(disk.path):
+                await qemu_img.change_disk("snapshot", "-d", spec.id, *qemu_img.qcow2_options(disk.path))
+        if spec.memory_path:
+            await asyncio.to_thread(Path(spec.memory_path).unlink, missing_ok=True)
+
+    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
+        """See ``Snapshots``."""
+        await qemu_img.convert(source, target, snapshot=snapshot)
+
+    async def _open_paths(self, vm: str) -> frozenset[str]:
+        """A disk that was added without a free slot is not open before the next start."""
+        return frozenset(await self._with_guest(vm, "listing the disks", _block_nodes) or ())
+
+    async def _with_guest(self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT | None:
+        """Returns None if the VM is off."""
+
+        def call(connection: Any) -> AnswerT | None:
+            domain = find_running(connection, vm)
+            return None if domain is None else work(domain)
+
+        return await self._connection.call_separately(f"{action} of {vm}", call, timeout_s=_TIMEOUT_S)
+
+
+def _monitor(domain: Any, command: str, **arguments: object) -> Any:
+    request = msgspec.json.encode({"execute": command, "arguments": arguments}).decode()
+    answer = msgspec.json.decode(libvirt_qemu.qemuMonitorCommand(domain, request, 0))
+    if "error" in answer:
+        raise HostError("libvirt-refused", f"QEMU refused {command}: {answer['error'].get('desc', '')}")
+    return answer["return"]
+
+
+def _block_nodes(domain: Any) -> dict[str, dict[str, Any]]:
+    """What QEMU says about each of its disks, by path."""
+    inserted = (block["inserted"] for block in _monitor(domain, "query-block") if "inserted" in block)
+    return {_path_of(node["file"]): node for node in inserted}
+
+
+def _path_of(name: str) -> str:
+    """QEMU describes a file that was opened with options as JSON."""
+    return str(msgspec.json.decode(name[5:])["file"].get("filename", "")) if name.startswith("json:") else name
+
+
+def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
+    nodes = _block_nodes(domain)
+    actions = [
+        {"type": "blockdev-snapshot-internal-sync", "data": {"device": nodes[disk.path]["node-name"], "name": spec.id}}
+        for disk in spec.disks
+        if disk.path in nodes
+    ]
+    try:
+        if spec.memory_path:
+            domain.suspend()
+        consistency: Consistency = "memory" if spec.memory_path else "frozen" if _freeze(domain) else "crash"
+        _monitor(domain, "transaction", actions=actions)  # first: after saving the memory QEMU cannot write its disks
+        if spec.memory_path:
+            _save_memory(domain, spec.memory_path)
+    finally:
+        _resume(domain)
+    return consistency
+
+
+def _has_agent(domain: Any) -> bool:
+    return parse_domain(domain.XMLDesc(0)).agent_connected and domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
+
+
+def _freeze(domain: Any) -> bool:
+    """A guest cannot prevent its snapshot by not answering."""
+    if not _has_agent(domain):
+        return False
+    try:
+        libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-freeze"}', _FREEZE_TIMEOUT_S, 0)
+    except libvirt.libvirtError:
+        return False
+    return True
+
+
+def _resume(domain: Any) -> None:
+    if domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
+        domain.resume()
+    if _has_agent(domain):
+        with contextlib.suppress(libvirt.libvirtError):  # then it has not frozen anything either
+            libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-thaw"}', _FREEZE_TIMEOUT_S, 0)
+
+
+def _save_memory(domain: Any, path: str) -> None:
+    snapshot = ET.Element("domainsnapshot")
+    ET.SubElement(snapshot, "memory", snapshot="external", file=path)
+    disks = ET.SubElement(snapshot, "disks")
+    for disk in parse_domain(domain.XMLDesc(0)).disks:
+        ET.SubElement(disks, "disk", name=disk.target, snapshot="no")
+    domain.snapshotCreateXML(ET.tostring(snapshot, encoding="unicode"), libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_NO_METADATA)
+    os.chmod(path, 0o600)
+    fsync_path(Path(path))
+    fsync_path(Path(path).parent)
+
+
+def _load_memory(connection: Any, spec: SnapshotSpec) -> None:
+    """With libvirt's flag for a paused guest, it could not be told from one that a migration has paused."""
+    connection.restoreFlags(spec.memory_path, None, libvirt.VIR_DOMAIN_SAVE_RUNNING)
+    require_running(connection, spec.vm).suspend()
+
+
+def _delete(domain: Any, spec: SnapshotSpec) -> None:
+    nodes = _block_nodes(domain)
+    for node in (nodes[disk.path] for disk in spec.disks if disk.path in nodes):
+        if any(snapshot["name"] == spec.id for snapshot in node["image"].get("snapshots", ())):
+            _monitor(domain, "blockdev-snapshot-delete-internal-sync", device=node["node-name"], name=spec.id)

@@ -1,0 +1,59 @@
+"""The driver ``Usage`` of a real host."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import libvirt
+
+from girginosvm.core.vm_types import Counters
+from girginosvm.hypervisor.host_counters import read_host_counters
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+
+_GROUPS: Final = (
+    libvirt.VIR_DOMAIN_STATS_CPU_TOTAL
+    | libvirt.VIR_DOMAIN_STATS_BALLOON
+    | libvirt.VIR_DOMAIN_STATS_VCPU
+    | libvirt.VIR_DOMAIN_STATS_INTERFACE
+    | libvirt.VIR_DOMAIN_STATS_BLOCK
+)
+_FLAGS: Final = libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_ACTIVE | libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
+
+
+class LibvirtUsage:
+    """The interface ``Usage``."""
+
+    def __init__(self, connection: LibvirtConnection) -> None:
+        self._connection = connection
+
+    async def read(self) -> dict[str, Counters]:
+        """See ``Usage``. On its own connection: a QEMU that waits for its disk delays the answer."""
+        return await self._connection.call_separately("reading the load of the VMs", _read)
+
+
+def _read(connection: Any) -> dict[str, Counters]:
+    """A VM that libvirt is busy with has no counters of its disks, and is left out."""
+    return {"": read_host_counters()} | {
+        domain.UUIDString(): _counters(values)
+        for domain, values in connection.getAllDomainStats(_GROUPS, _FLAGS)
+        if "block.0.rd.bytes" in values or not values.get("block.count")
+    }
+
+
+def _counters(values: dict[str, int]) -> Counters:
+    def total(kind: str, name: str) -> int:
+        return sum(values.get(f"{kind}.{number}.{name}", 0) for number in range(values.get(f"{kind}.count", 0)))
+
+    size_kib = values.get("balloon.maximum", 0)
+    # As the guest reports it, without its caches. Otherwise what QEMU has touched.
+    used_kib = size_kib - values["balloon.usable"] if values.get("balloon.usable") else values.get("balloon.rss", 0)
+    return Counters(
+        cpus=values.get("vcpu.current", 1),
+        cpu_ns=values.get("cpu.time", 0),
+        memory_used_bytes=min(size_kib, max(0, used_kib)) << 10,
+        memory_bytes=size_kib << 10,
+        read_bytes=total("block", "rd.bytes"),
+        written_bytes=total("block", "wr.bytes"),
+        received_bytes=total("net", "rx.bytes"),
+        sent_bytes=total("net", "tx.bytes"),
+    )

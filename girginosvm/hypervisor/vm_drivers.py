@@ -1,0 +1,75 @@
+"""The interfaces of the drivers that work on a single VM. The rules of ``drivers.py`` apply."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from girginosvm.core.consoles import Channel, ConsoleKind
+from girginosvm.core.host_types import DiskSpec, DomainSpec
+from girginosvm.core.vm_types import Consistency, Counters, SnapshotSpec
+
+
+class Consoles(Protocol):
+    """Serial ports and screens."""
+
+    async def open(self, vm: str, kind: ConsoleKind) -> Channel:
+        """Connect to a running VM. A serial port accepts one connection. Raises HostError ``domain-off`` or
+        ``console-missing``."""
+        ...
+
+
+class Devices(Protocol):
+    """Changes the devices of VMs. Their definition for the next start is left to ``Domains``."""
+
+    async def update(self, spec: DomainSpec) -> None:
+        """Give a running VM the disks, interfaces, limits and ISO image of ``spec``. What cannot be added while it runs
+        is left out. Raises HostError ``device-in-use`` if the guest does not release a device."""
+        ...
+
+    async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
+        """Enlarge a file, also while the VM runs. Never shrinks it."""
+        ...
+
+
+class Snapshots(Protocol):
+    """States of a VM to which it can return."""
+
+    async def create(self, spec: SnapshotSpec) -> Consistency:
+        """Capture all disks at one moment. Replaces what an interrupted call has left."""
+        ...
+
+    async def resume_guest(self, vm: str) -> None:
+        """Let a guest continue that an interrupted ``create`` has left frozen or paused."""
+        ...
+
+    async def revert(self, spec: SnapshotSpec) -> None:
+        """Power the VM off, and return its disks to the snapshot. With memory, it is paused in that state then."""
+        ...
+
+    async def delete(self, spec: SnapshotSpec) -> None:
+        """Free its space, if it exists, also while the VM runs."""
+        ...
+
+    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
+        """Copy a disk over an existing one: as it is in a snapshot, or without one that of a stopped VM."""
+        ...
+
+
+class GuestAgents(Protocol):
+    """Changes inside running guests. They raise HostError ``guest-agent-failed``."""
+
+    async def add_ssh_keys(self, vm: str, user: str, keys: tuple[str, ...]) -> None:
+        """Append the keys that the user's authorized_keys lacks."""
+        ...
+
+    async def set_password(self, vm: str, user: str, password: str) -> None:
+        """Replace the password of a user."""
+        ...
+
+
+class Usage(Protocol):
+    """The load of this host and of its VMs."""
+
+    async def read(self) -> dict[str, Counters]:
+        """Return the counters of each running VM by its id, and those of the host under the empty text."""
+        ...

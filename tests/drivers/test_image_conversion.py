@@ -1,0 +1,113 @@
+"""Uploads in other formats become qcow2 images with the same content, and cannot read other files."""
+
+import bz2
+import gzip
+import lzma
+import subprocess
+import tarfile
+
+import pytest
+
+from girginosvm.core.errors import Problem
+from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage.image_store import ImageStore
+
+pytestmark = pytest.mark.host
+
+
+def run(*arguments):
+    subprocess.run(["qemu-img", *map(str, arguments)], check=True, capture_output=True)
+
+
+@pytest.fixture
+def raw(tmp_path):
+    (tmp_path / "disk.raw").write_bytes((b"a" * 510 + b"\x55\xaa").ljust(4 << 20, b"\0") + b"z" * (4 << 20))
+    return tmp_path / "disk.raw"
+
+
+@pytest.fixture
+def upload(tmp_path):
+    (tmp_path / "images").mkdir()
+    return tmp_path / "images/upload-1.part"
+
+
+async def convert(path, check_growth=lambda size: None):
+    store = ImageStore(check=qemu_img.check)
+    await store.convert(path, check_growth=check_growth, max_bytes=1 << 30)
+    await store.inspect(path)
+
+
+@pytest.mark.parametrize(
+    ("options", "compress"),
+    [
+        ("raw", bytes),
+        ("raw", gzip.compress),
+        ("qcow2", lzma.compress),
+        ("vmdk", bz2.compress),
+        ("vhdx", bytes),
+        ("vpc -o force_size", bytes),
+        ("vdi", bytes),
+    ],
+)
+async def test_image_keeps_its_content(raw, upload, options, compress):
+    run("convert", "-O", *options.split(), raw, upload)
+    upload.write_bytes(compress(upload.read_bytes()))
+    await convert(upload)
+    run("compare", "-f", "raw", "-F", "qcow2", raw, upload)
+    assert list(upload.parent.iterdir()) == [upload]
+
+
+async def test_ova_gives_its_only_disk(raw, upload):
+    run("convert", "-O", "vmdk", "-o", "subformat=streamOptimized", raw, raw.with_suffix(".vmdk"))
+    for names in (["a.VMDK", "b.vmdk"], ["../a.vmdk"]):
+        with tarfile.open(upload, "w") as archive:
+            for name in ("vm.ovf", *names):
+                archive.add(raw.with_suffix(".vmdk"), name)
+        if len(names) > 1:
+            with pytest.raises(Problem, match="2 disks instead of one"):
+                await convert(upload)
+    await convert(upload)
+    run("compare", "-f", "raw", "-F", "qcow2", raw, upload)
+
+
+async def test_vmdk_that_names_other_files_is_refused(raw, upload, tmp_path):
+    run("convert", "-O", "vmdk", raw, tmp_path / "parent.vmdk")
+    run("create", "-f", "vmdk", "-b", tmp_path / "parent.vmdk", "-F", "vmdk", upload)
+    with pytest.raises(Problem, match="refers to other files"):
+        await convert(upload)
+    descriptor = f'# Disk DescriptorFile\nversion=1\ncreateType="monolithicFlat"\nRW 8 FLAT "{raw}" 0\n'.encode()
+    header = (tmp_path / "parent.vmdk").read_bytes()
+    upload.write_bytes(header[:12] + bytes(8) + header[20:512] + descriptor.ljust(10240, b"\0"))
+    with pytest.raises(Problem, match="refers to other files"):
+        await convert(upload)
+    upload.write_bytes(descriptor)
+    with pytest.raises(Problem, match="no image"):
+        await convert(upload)
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (b"<html>Not found</html>", "no image"),
+        (b"\x28\xb5\x2f\xfd....", "zstd -dc"),
+        (gzip.compress(bytes(range(256)) * 99)[:-20], "incomplete"),
+        (b"vhdxfile" + bytes(999), "damaged"),
+    ],
+    ids=["html", "zstd", "half", "header only"],
+)
+async def test_other_file_is_refused_with_reason(upload, data, reason):
+    upload.write_bytes(data)
+    with pytest.raises(Problem, match=reason):
+        await convert(upload)
+    assert list(upload.parent.iterdir()) == [upload]
+
+
+async def test_unpacking_ends_at_the_limit(upload):
+    def refuse(size):
+        if size > 2 << 20:
+            raise MemoryError(size)
+
+    upload.write_bytes(gzip.compress(bytes(64 << 20)))
+    with pytest.raises(MemoryError, match=str(3 << 20)):
+        await convert(upload, refuse)
+    assert list(upload.parent.iterdir()) == [upload]

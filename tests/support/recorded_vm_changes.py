@@ -1,0 +1,126 @@
+"""The part of the recorded log that changes a VM: devices, snapshots, repairs and schedules."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from girginosvm.core.action import Command
+from girginosvm.features.console.requests import RecordConsole
+from girginosvm.features.guest.access import AddSshKeys, SetGuestPassword
+from girginosvm.features.guest.cloud_init import SetUserData
+from girginosvm.features.guest.network_reset import ResetNetwork
+from girginosvm.features.guest.rebuild import RebuildVm
+from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
+from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.image.commands import RecordImage, RemoveImage
+from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
+from girginosvm.features.snapshot.clone import CloneVm
+from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
+from girginosvm.features.storage.commands import ReportDisk
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.tasks import ReportTask
+from tests.support.feature_engine import NODE
+from tests.support.log_recorder import LogRecorder
+
+SNAPSHOT = {"consistency": "frozen", "allocated_bytes": 1 << 20}
+
+
+def record_vm_changes(log: LogRecorder) -> None:
+    names = {"image": "tiny", "network": "default", "pool": "default"}
+    vm = log.run(CreateVm(name="changed", node=NODE, **{noun: log.id(noun, name) for noun, name in names.items()}))["vm"]
+    log.expect_refusal("vm-busy", AddDisk(vm=vm, size_gb=1))
+    _settle(log, vm)
+    log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="serial"))
+    log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="vnc"))
+    for record in (_record_settings, _record_devices, _record_repairs, _record_snapshots, _record_schedules):
+        record(log, vm)
+    for each in (vm, log.id("vm", "copy"), log.id("vm", "half")):
+        log.run(DestroyVm(vm=each, force=True, purge=True))
+        _settle(log, each, "gone")
+    for disk in log.engine.rows("SELECT id FROM disk_kept WHERE vm_name = 'renamed' ORDER BY id"):
+        log.run(ReportDisk(disk=disk["id"], node=NODE))
+    log.run(RemoveImage(image=log.id("image", "rescue")))
+
+
+def _settle(log: LogRecorder, vm: str, state: str = "running", **fields: Any) -> None:
+    (row,) = log.engine.rows("SELECT generation, reboots FROM vm WHERE id = ?", vm)
+    log.report_vm(vm, state, observed_generation=row["generation"], reboots=row["reboots"], agent=True, **fields)
+
+
+def _end_task(log: LogRecorder, vm: str, **outcome: Any) -> None:
+    (task,) = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)
+    begin = ReportTask(vm=vm, node=NODE, task=task["created_index"])
+    log.run(begin)
+    log.run(ReportTask(vm=vm, node=NODE, task=task["created_index"], **outcome or {"result": SNAPSHOT}))
+    log.expect_refusal("generation-stale", begin)
+    _settle(log, vm)
+
+
+def _do(log: LogRecorder, command: Command, **outcome: Any) -> None:
+    log.run(command)
+    _end_task(log, command.vm, **outcome)
+
+
+def _record_settings(log: LogRecorder, vm: str) -> None:
+    log.run(ChangeVm(vm=vm, name="renamed", tags=("a",), notes="note"))
+    log.expect_refusal("memory-short", ChangeVm(vm=vm, memory_mb=1024 * 1024))
+    log.run(ChangeVm(vm=vm, vcpu=2, memory_mb=512))
+    _settle(log, vm, lacks="size")
+    log.expect_refusal("iso-missing", ChangeVm(vm=vm, iso=log.id("image", "tiny")))
+    facts = {"source": "upload", "sha256": "0" * 64, "size_bytes": 1, "virtual_bytes": 1, "format": "qcow2"}
+    iso = log.run(RecordImage(name="rescue", node=NODE, state="ready", iso=True, **facts))["image"]
+    _do(log, ChangeVm(vm=vm, iso=iso, boot="iso", disk_iops=100))
+    log.expect_refusal("image-in-use", RemoveImage(image=iso))
+    _do(log, ChangeVm(vm=vm, iso=""))
+
+
+def _record_devices(log: LogRecorder, vm: str) -> None:
+    log.expect_refusal("pool-full", AddDisk(vm=vm, size_gb=60000))
+    _do(log, AddDisk(vm=vm, size_gb=1), problem_code="volume-failed", problem="no space")
+    _do(log, AddDisk(vm=vm, size_gb=1))
+    _do(log, GrowDisk(vm=vm, number=1, size_gb=2))
+    log.expect_refusal("disk-too-small", GrowDisk(vm=vm, number=1, size_gb=1))
+    log.expect_refusal("disk-unsupported", DetachDisk(vm=vm, number=0))
+    _do(log, DetachDisk(vm=vm, number=1, purge=True))
+    _do(log, AddInterface(vm=vm, network=log.id("network", "default")))
+    _do(log, RemoveInterface(vm=vm, number=1))
+    log.expect_refusal("interface-missing", RemoveInterface(vm=vm, number=1))
+
+
+def _record_repairs(log: LogRecorder, vm: str) -> None:
+    _do(log, AddSshKeys(vm=vm, keys="ssh-ed25519 AAAA ada"))
+    _do(log, SetGuestPassword(vm=vm, password="sealed"))
+    log.run(SetUserData(vm=vm, user_data="sealed"))
+    log.expect_refusal("confirm-missing", RebuildVm(vm=vm))
+    _do(log, RebuildVm(vm=vm, confirm=True, purge=True))
+    _do(log, ResetNetwork(vm=vm, snapshot=True))
+
+
+def _record_snapshots(log: LogRecorder, vm: str) -> None:
+    _do(log, CreateSnapshot(vm=vm, name="one", memory=True))
+    log.expect_refusal("snapshot-exists", CreateSnapshot(vm=vm, name="one"))
+    log.expect_refusal("vm-has-snapshots", MigrateVm(vm=vm))
+    _do(log, RevertSnapshot(vm=vm, snapshot="one"))
+    _do(log, CloneVm(vm=vm, name="copy", snapshot="one"))
+    _do(log, CloneVm(vm=vm, name="half"), problem_code="program-failed", problem="qemu-img failed")
+    _do(log, DeleteSnapshot(vm=vm, snapshot="one"))
+    log.expect_refusal("snapshot-missing", RevertSnapshot(vm=vm, snapshot="one"))
+
+
+def _record_schedules(log: LogRecorder, vm: str) -> None:
+    log.expect_refusal("schedule-invalid", AddSchedule(vm=vm, what="stop", cron="0 0 30 2 *"))
+    schedule = log.run(AddSchedule(vm=vm, what="snapshot", cron="* * * * *", keep=1))["schedule"]
+    run = RunSchedule(schedule=schedule, node=NODE)
+    for tasks in (1, 2):  # the second snapshot replaces the first one
+        log.advance_time(60_000)
+        assert [log.run(run)["result"] for _ in range(2)] == ["done", "not-due"]
+        for _ in range(tasks):
+            _end_task(log, vm)
+    log.advance_time(3_600_000)
+    assert log.run(run)["result"] == "missed"
+    log.run(RemoveSchedule(schedule=schedule))
+    reboot = log.run(AddSchedule(vm=vm, what="reboot", cron="* * * * *"))["schedule"]
+    log.advance_time(60_000)
+    assert log.run(RunSchedule(schedule=reboot, node=NODE))["result"] == "done"

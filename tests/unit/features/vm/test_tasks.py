@@ -1,0 +1,129 @@
+"""Work on a VM that is done once: the real reconciler on a fake host that fails or is slow."""
+
+import pytest
+
+from girginosvm.core.errors import Problem
+from girginosvm.core.units import GIB
+from girginosvm.features.guest.network_reset import ResetNetwork
+from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.hardware.disks import AddDisk, DetachDisk
+from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.snapshot.clone import CloneVm
+from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
+from girginosvm.features.vm.load_desired import desired_vms
+from girginosvm.features.vm.power import RebootVm, StopVm
+from girginosvm.features.vm.queries import ShowVm
+from girginosvm.features.vm.step_runner import StepRunner
+from girginosvm.features.vm.task_runner import TaskRunner
+from girginosvm.features.vm_import.commands import vms_to_import
+from girginosvm.hypervisor.cloud_init_iso import read_iso
+from tests.unit.features.vm.test_reconciler import events_of, finished_state, harness, running, state
+
+__all__ = ["harness"]
+
+
+async def do(harness, command):
+    """Returns how the operation has ended."""
+    response = harness.run(command)
+    harness.on_report = harness.trigger
+    return await harness.wait_for(lambda: finished_state(harness, response), "the operation")
+
+
+def show(harness, vm):
+    return ShowVm(vm=vm).fetch(harness.engine.reader)
+
+
+def booked_bytes(harness):
+    return harness.row("SELECT sum(booked_bytes) AS size FROM pool_load")["size"]
+
+
+@pytest.mark.parametrize("force", [False, True])
+async def test_reboot_brings_a_new_size(harness, force):
+    vm = await running(harness, "web")
+    assert await do(harness, ChangeVm(vm=vm, vcpu=2)) == "done"
+    assert (show(harness, vm).restart_needed, events_of(harness, vm).count("started")) == (True, 1)
+    assert await do(harness, RebootVm(vm=vm, force=force)) == "done"
+    (domain,) = await harness.host.domains.observe()
+    assert (domain.vcpu, domain.power, show(harness, vm).restart_needed) == (2, "running", False)
+    assert (events_of(harness, vm).count("started"), "rebooted" in events_of(harness, vm)) == (2, False)
+
+
+async def test_change_does_not_start_a_guest_that_has_shut_down(harness):
+    vm = await running(harness, "web")
+    await harness.host.domains.shutdown(vm, generation=1)
+    harness.trigger()
+    await harness.wait_for(lambda: state(harness, vm) == "stopped", "the report")
+    for command in (AddDisk(vm=vm, size_gb=1), ChangeVm(vm=vm, vcpu=2), ResetNetwork(vm=vm)):
+        assert (await do(harness, command), state(harness, vm)) == ("done", "stopped")
+
+
+async def test_failed_disk_leaves_neither_volume_nor_booking(harness):
+    vm = await running(harness, "web")
+    harness.host.state.fail("devices.update", "libvirt-refused", "no")
+    assert await do(harness, AddDisk(vm=vm, size_gb=5)) == "failed"
+    assert (booked_bytes(harness), len(harness.host.state.section("volumes"))) == (GIB, 1)
+
+
+async def test_devices_that_the_guest_keeps_are_not_given_away(harness):
+    vm = await running(harness, "web")
+    await do(harness, AddDisk(vm=vm, size_gb=1))
+    harness.host.state.fail("devices.update", "device-in-use", "no", times=2)
+    assert await do(harness, DetachDisk(vm=vm, number=1, purge=True)) == "failed"
+    assert await do(harness, RemoveInterface(vm=vm, number=0)) == "failed"
+    assert (len(show(harness, vm).disks), harness.row("SELECT * FROM disk_kept")) == (2, None)
+    assert harness.row("SELECT * FROM lease WHERE vm = ?", vm)
+
+
+async def test_devices_keep_their_numbers_also_for_another_cluster(harness):
+    vm = await running(harness, "web")
+    network = harness.row("SELECT id FROM network")["id"]
+    for command in (
+        *[AddDisk(vm=vm, size_gb=1), AddInterface(vm=vm, network=network)] * 2,
+        DetachDisk(vm=vm, number=1),
+        RemoveInterface(vm=vm, number=1),
+        CreateSnapshot(vm=vm, name="one"),
+    ):
+        assert await do(harness, command) == "done"
+    (domain,) = await harness.host.domains.observe()
+    assert sorted(disk.target for disk in domain.disks) == ["vda", "vdb", "vdd"]
+    (command,) = vms_to_import(harness.engine.reader, harness.node, str)
+    assert [device.number for device in (*command.disks, *command.nics)] == [0, 2, 0, 2]
+    assert [snapshot.name for snapshot in command.snapshots] == ["one"]
+
+
+async def test_failed_clone_is_deleted_and_never_starts(harness):
+    vm = await running(harness, "web")
+    harness.host.state.fail("snapshots.export", "program-failed", "no space")
+    assert await do(harness, CloneVm(vm=vm, name="copy")) == "failed"
+    await harness.wait_for(lambda: booked_bytes(harness) == GIB, "the deletion")
+    assert [what for _, _, what in harness.host.state.section("happened")["events"]].count("started") == 1
+    assert (harness.host.state.section("snapshots"), len(harness.host.state.section("volumes"))) == ({}, 1)
+
+
+async def test_node_with_old_database_does_not_revert_again(harness):
+    vm = await running(harness, "web")
+    await do(harness, CreateSnapshot(vm=vm, name="one"))
+    response = harness.run(RevertSnapshot(vm=vm, snapshot="one"))
+    (old,) = desired_vms(harness.engine.reader, harness.context)
+    await harness.wait_for(lambda: finished_state(harness, response), "the revert")
+    before = events_of(harness, vm)
+    with pytest.raises(Problem, match="has ended already"):
+        await TaskRunner(harness.context, StepRunner(harness.context)).run(old)
+    assert events_of(harness, vm) == before
+
+
+async def test_stop_waits_for_a_snapshot_and_another_change_is_refused(harness):
+    vm = await running(harness, "web")
+    snapshot = harness.run(CreateSnapshot(vm=vm, memory=True))
+    with pytest.raises(Problem, match=r"vm\.snapshot has not ended"):
+        harness.run(AddDisk(vm=vm, size_gb=1))
+    assert (await do(harness, StopVm(vm=vm, force=True)), finished_state(harness, snapshot)) == ("done", "done")
+
+
+async def test_network_reset_boots_with_a_seed_that_has_no_user_data(harness):
+    vm = await running(harness, "web")
+    assert await do(harness, ResetNetwork(vm=vm)) == "done"
+    seed = read_iso(harness.context.seed_path(vm))
+    assert f"{vm}-1" in seed["meta-data"].decode()
+    assert b'"cloud_final_modules": []' in seed["user-data"]
+    assert events_of(harness, vm).count("started") == 2

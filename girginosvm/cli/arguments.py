@@ -34,6 +34,10 @@ def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argp
         from girginosvm.cli.suggestions import unknown_argument  # for mistakes only
 
         raise unknown_argument(unknown_word, parser, command, options)
+    if (text := getattr(options, "_filter", None)) is not None:
+        if "vm" in values or not text.strip():
+            raise usage_error("--filter needs a condition, and cannot be combined with names", f"{parser.prog} --help")
+        values["vm"] = "*"  # until the VMs are known
     _check_required(command, values, options, parser.prog)
     for field in command["fields"]:
         name = field["name"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Container
 from typing import Any
@@ -41,6 +42,22 @@ class _Task:
         """Return the answer with the name, the state and the error of this object, for programs."""
         problem = {"code": self.error.code, "detail": self.error.detail} if self.error else None
         return {"name": self.name, **self.answer, "state": self.state, "problem": problem}
+
+
+def select_vms(invocation: Invocation, client: Client) -> list[Invocation]:
+    """Return an invocation for each VM that matches ``--filter``. A destructive command in a script needs ``--yes``."""
+    options, names, cursor = invocation.options, list[str](), ""
+    while cursor or not names:
+        page = client.get("/v1/vms", {"filter": options._filter, "limit": 1000, "cursor": cursor}).value
+        names += [f"{vm['project']}/{vm['name']}" for vm in page["items"]]
+        cursor = page["next"]
+        if not names:
+            raise CliError("Missing", "vm-missing", f"no VM matches the filter {options._filter!r}")
+    command, is_confirmed = invocation.command, getattr(options, "_yes", False) or invocation.values.get("confirm")
+    if command.get("destructive") and not (is_confirmed or options._dry_run or sys.stdin.isatty()):
+        detail = f"{command['name']} needs confirmation for {len(names)} VMs, but stdin is not a terminal"
+        raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
+    return Invocation(command, invocation.values | {"vm": names[0]}, options, names).for_each_name()
 
 
 def execute_all(invocations: list[Invocation], client: Client, console: Console) -> int:

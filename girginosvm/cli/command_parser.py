@@ -96,6 +96,9 @@ def build_parser(
             _add_positional(positional_group, command, field)
         elif not is_positional or f"--{field['flag']}" not in global_flags():
             _add_option(option_group, command, field, only_options=only_options)
+    if accepts_filter(command):
+        filter_help = "instead of names: all VMs that `vm list --filter` shows with it"
+        option_group.add_argument("--filter", dest="_filter", metavar="FILTER", help=filter_help)
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
@@ -139,6 +142,11 @@ def accepts_several(command: CliCommand) -> bool:
         return False
     name = command["positionals"][0]
     return f"{{{name}}}" in command["path"] and not any(is_secret(field) for field in command["fields"])
+
+
+def accepts_filter(command: CliCommand) -> bool:
+    """Return whether the command can be given a filter for VMs instead of their names."""
+    return accepts_several(command) and command["positionals"] == ["vm"] and bool(command["fields"][0].get("ref"))
 
 
 def _add_global_options(parser: argparse.ArgumentParser, command: CliCommand) -> None:

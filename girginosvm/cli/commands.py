@@ -82,6 +82,24 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
     },
     {
+        "name": "image catalogue",
+        "kind": "local",
+        "summary": "Write and sign the catalogue of your own image mirror",
+        "doc": "It lists the *.qcow2 files of the directory. Run it again after each change.",
+        "positionals": ["directory"],
+        "examples": ["girginosvm image catalogue /srv/images --signing-key /root/mirror.key"],
+        "fields": [
+            {"name": "directory", "flag": "directory", "help": "The mirror.", "type": "str", "required": True},
+            {
+                "name": "signing_key",
+                "flag": "signing-key",
+                "help": "File with the private key. If it is missing, it is created, with its public key beside it.",
+                "type": "str",
+                "required": True,
+            },
+        ],
+    },
+    {
         "name": "explain",
         "kind": "local",
         "summary": "Explain an error code and what to do",

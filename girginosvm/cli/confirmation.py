@@ -10,7 +10,7 @@ from typing import Any, Final
 from girginosvm.cli import output
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS, LIST_PATHS
-from girginosvm.cli.commands import Invocation, translate_error
+from girginosvm.cli.commands import CommandField, Invocation, translate_error
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.output import Console
 from girginosvm.core.units import GIB, format_size
@@ -128,7 +128,10 @@ def _fetch_preview(invocation: Invocation, client: Client) -> Any:
     command = invocation.command
     if command.get("preview_path"):
         flags = {name: value for name, value in invocation.parameters.items() if value is True and name != "confirm"}
-        return client.get(invocation.fill_path(command["preview_path"]), flags).value
+        shows_vm = command["preview_path"] == "/v1/vms/{vm}"  # it is the same with all flags
+        return client.get(invocation.fill_path(command["preview_path"]), {} if shows_vm else flags).value
+    if "{snapshot}" in command["path"]:
+        return client.get(invocation.path.removesuffix("/revert" if command["method"] == "POST" else "")).value
     object_path = str(command["path"]).removesuffix("/file")  # the preview of a file is the object that has it
     list_path, _, last_part = object_path.rpartition("/")
     if not last_part.startswith("{"):
@@ -152,8 +155,12 @@ def _command_line(invocation: Invocation, prog: str, names: Sequence[str] = ()) 
     options = [field for field in command["fields"] if field["name"] not in command["positionals"]]
     options = [field for field in options if field["name"] in values]
     words += [f"--{field['flag']}" for field in options if values[field["name"]] is True]
-    words += [f"--{field['flag']} {values[field['name']]}" for field in options if field.get("ref")]
+    words += [f"--{field['flag']} {values[field['name']]}" for field in options if _names_object(field)]
     return " ".join(words)
+
+
+def _names_object(field: CommandField) -> bool:
+    return bool(field.get("ref")) or field["name"] == "number"
 
 
 def _check_refusal(command: str, preview: Any, values: dict[str, Any]) -> None:

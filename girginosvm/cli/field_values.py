@@ -17,7 +17,7 @@ _MAX_GZIP_BYTES: Final = MIB
 
 
 def is_secret(field: CommandField) -> bool:
-    return field.get("secret") == "hash" or bool(field.get("sensitive"))
+    return bool(field.get("secret") and not field.get("file")) or bool(field.get("sensitive"))
 
 
 def converter(field: CommandField) -> Callable[[str], Any]:

@@ -118,6 +118,13 @@ class CommandLine:
                 self._console.stdout.write(completion.script(invocation.values["shell"]))
             case "explain":
                 self._explain(invocation)
+            case "image catalogue":
+                from pathlib import Path
+
+                from girginosvm.cli.catalogue import write_catalogue  # imports cryptography
+
+                paths = (Path(invocation.values[name]).expanduser() for name in ("directory", "signing_key"))
+                self._console.print_result(write_catalogue(*paths), invocation)
             case "doctor bundle":
                 from girginosvm.cli import support_bundle  # imports half of the product
 
@@ -158,11 +165,12 @@ class CommandLine:
             run = remote.print_stream if command["method"] == "GET" else remote.upload
             return run(invocation, client, self._console)
         if command["kind"] == "command":
-            invocations = invocation.for_each_name()
-            if len(invocations) == 1:
+            invocations, has_filter = invocation.for_each_name(), getattr(invocation.options, "_filter", None)
+            if len(invocations) == 1 and not has_filter:
                 return remote.execute(invocation, client, self._console)
             from girginosvm.cli import batch  # rarely needed
 
+            invocations = batch.select_vms(invocation, client) if has_filter else invocations
             return batch.execute_all(invocations, client, self._console)
         if getattr(invocation.options, "_follow", False):
             from girginosvm.cli.follow_events import follow_events  # rarely needed

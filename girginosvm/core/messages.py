@@ -131,6 +131,7 @@ MESSAGES: Final = {
     "wants.null": "null",
     "wants.name": "lowercase letters, digits and hyphens, no hyphen at either end, at most 63 characters",
     "wants.image": "letters, digits and . _ -, a letter or digit at both ends, at most 63 characters",
+    "wants.guest-user": "letters, digits, blanks and _ . $ -, at most 64 characters",
     "wants.hash": "64 hexadecimal digits",
     "wants.email": "an e-mail address such as ada@example.org",
     "wants.port-any": "an IP address and port such as 0.0.0.0:1997",

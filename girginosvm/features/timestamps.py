@@ -18,3 +18,9 @@ def parse_time_ms(text: str) -> int:
     except ValueError:
         time = parsedate_to_datetime(text)
     return round(time.replace(tzinfo=time.tzinfo or UTC).timestamp() * 1000)
+
+
+def calendar_day(time_ms: int) -> tuple[int, int, int]:
+    """Month, day and weekday in UTC. Monday is 1."""
+    moment = datetime.fromtimestamp(time_ms // 1000, UTC)
+    return moment.month, moment.day, moment.isoweekday()

@@ -35,8 +35,7 @@ def create_app(
     files = static.load_files(assets / "web")
     app = web.Application(middlewares=[error_middleware(log)])
     console_server = consoles.ConsoleServer(hub)
-    handlers = streams.handlers(hub) | {"OpenConsole": console_server.serve_user}
-    app.router.add_routes(Routes(registry, backend, handlers).routes())
+    app.router.add_routes(Routes(registry, backend, streams.handlers(hub, console_server)).routes())
     app.router.add_get(consoles.PEER_PATH, partial(console_server.serve_node, backend))
     app.router.add_get("/v1/peer/images/{image}", partial(streams.send_image, backend))
     with_release, without_release = (

@@ -15,6 +15,7 @@ from aiohttp import web
 
 from girginosvm.core.action import AgentRequest
 from girginosvm.http.backend import Backend, Caller
+from girginosvm.http.consoles import ConsoleServer
 from girginosvm.http.credentials import AccessRecheck
 from girginosvm.http.events import EventHub
 from girginosvm.http.limits import ConcurrencyLimit
@@ -27,7 +28,7 @@ from girginosvm.http.uploads import receive_upload
 _WRITE_TIMEOUT_S: Final = 10.0
 
 
-def handlers(hub: EventHub) -> dict[str, StreamingHandler]:
+def handlers(hub: EventHub, consoles: ConsoleServer) -> dict[str, StreamingHandler]:
     """Return the handlers of all streaming requests by action name."""
     console_limit = ConcurrencyLimit("consoles", "too-many-listeners", maximum=200, max_per_actor=20)
     upload_limit = ConcurrencyLimit("uploads", "too-many-uploads", maximum=32, max_per_actor=4)
@@ -35,6 +36,7 @@ def handlers(hub: EventHub) -> dict[str, StreamingHandler]:
         "FollowEvents": hub.serve_stream,
         "UploadImage": partial(receive_upload, limit=upload_limit),
         "SerialOutput": partial(stream_output, limit=console_limit, hub=hub),
+        "OpenConsole": consoles.serve_user,
         "ExportMetrics": send_metrics,
     }
 

@@ -24,6 +24,12 @@ SINGLE_NODE_FILES = (
     "serial_log.py",
     "serial_log_transfer.py",
     "step_runner.py",
+    "history_files.py",
+    "runners.py",
+    "sampler.py",
+    "shared_serial.py",
+    "task_runner.py",
+    "user_data.py",
 )
 FILES = sorted(file for file in FEATURES.glob("*/*.py") if file.name not in SINGLE_NODE_FILES)
 NONDETERMINISTIC_MODULES = {

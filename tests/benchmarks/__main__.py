@@ -28,6 +28,7 @@ from tests.benchmarks import (
     single_node_commits,
     startup,
     vm_boot,
+    vm_changes,
     write_stages,
 )
 from tests.support.node_processes import Node, create_qcow2
@@ -45,6 +46,7 @@ BENCHMARKS = {
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
     "boot": "boot time of a real VM",
+    "snapshot": "snapshots and the console of a real VM",
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
     "firewall": "packets through the filters beside a plain bridge; a changed rule with 1,000 VMs",
@@ -81,6 +83,7 @@ def main() -> int:
             measure_on_node(folder / "node", selected)
         for name, module in (
             ("boot", vm_boot),
+            ("snapshot", vm_changes),
             ("drbd", replicated_disk),
             ("move", migration),
             ("failover", failover),

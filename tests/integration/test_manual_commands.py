@@ -14,6 +14,7 @@ import pytest
 from girginosvm.cli import commands as cli_commands
 from girginosvm.cli import suggestions
 from girginosvm.cli.command_table import COMMANDS
+from tests.support.crash_cases import SSH_KEY
 from tests.support.node_processes import REPO, Node, create_qcow2
 
 # Ordered so that the objects of each command exist.
@@ -25,6 +26,15 @@ girginosvm vm create --name web01 --image almalinux-10 \
   --vcpu 4 --memory 8192 --disk 80 --network br-vsw
 girginosvm vm show web01
 girginosvm vm migrate web01 --target node-b.local --detect-zeroes
+girginosvm vm cloud-init get web01
+girginosvm vm cloud-init set web01 --file <(echo '#!/bin/sh')
+girginosvm vm rebuild web01 --confirm
+girginosvm vm inject-ssh-key web01 --key-file <(echo ssh-ed25519 $KEY)
+girginosvm vm snapshot create web01 --name pre-upgrade
+girginosvm vm snapshot revert web01 --name pre-upgrade
+girginosvm vm network-reset web01 --snapshot
+girginosvm schedule list web01
+girginosvm schedule add  web01 --action stop --cron "0 22 * * *"
 girginosvm net list
 girginosvm ipam leases
 girginosvm ipam sync                 # reconcile reservations
@@ -72,10 +82,8 @@ EXPECTED_FAILURES = {
     "girginosvm vm migrate": (4, "(node-missing)"),
 }
 PLANNED = r"""
-girginosvm vm snapshot create web01 --name pre-upgrade
 girginosvm-center backup run     --destination s3-prod
 girginosvm update check
-girginosvm schedule add  web01 --action stop --cron "0 22 * * *"
 girginosvm run-script ovmf-refresh               # encrypted scriptvault entry
 girginosvm dcim rack   add --site dc1 --row r1 --name R03 --units 47
 """
@@ -101,6 +109,7 @@ def run_in_shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunInShel
         "PATH": f"{programs}:{os.environ['PATH']}",
         "PYTHONPATH": str(REPO),
         "GIRGINOSVM_ROOT": str(root),
+        "KEY": SSH_KEY.split()[1],
         "ADMIN_PW": "correct horse battery",
     }
     with Node(root, **{f"GIRGINOSVM_{name}": value for name, value in VARIABLES.items()}) as node:
@@ -132,6 +141,16 @@ def test_manual_commands_work(run_in_shell: RunInShell) -> None:
         assert (result.returncode, error in result.stderr) == (exit_code, True), (
             f"{line}\n{result.stdout}{result.stderr}"
         )
+
+
+def test_filter_selects_the_vms_of_a_command(run_in_shell: RunInShell) -> None:
+    run_in_shell("for n in a b c; do girginosvm vm create $n --image almalinux-10 --memory 64 --tag x-$n,many; done")
+    stopped = run_in_shell("girginosvm vm set b --tag '' >&2 && girginosvm vm stop --filter tags=many")
+    assert stopped.stdout.splitlines() == ["default/a: done", "default/c: done"]
+    for arguments, exit_code in (("--filter tags=many", 10), ("--filter ''", 2), ("--filter tags=none --yes", 4)):
+        assert run_in_shell(f"girginosvm vm delete {arguments}").returncode == exit_code
+    assert run_in_shell("girginosvm vm delete --filter tags=many --yes").returncode == 0
+    assert run_in_shell("girginosvm vm list -f csv --fields name").stdout.split() == ["name", "b"]
 
 
 def test_planned_command_is_refused(run_in_shell: RunInShell) -> None:

@@ -224,6 +224,7 @@ def expect(content: str, *snapshots: str) -> Callable[[Node, Any], None]:
         assert (disk_content(node, answer["vm"]), *(row["name"] for row in rows)) == (content, *snapshots)
         on_host = fake_host(node).section("snapshots")
         assert {key for key, disks in on_host.items() if answer["vm"] in str(disks)} == {row["id"] for row in rows}
+        node.wait_for("/v1/disks", lambda reply: not reply["items"])
         destroy_vm(node, answer)
 
     return check

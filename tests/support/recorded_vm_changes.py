@@ -19,6 +19,7 @@ from girginosvm.features.schedule.commands import AddSchedule, RemoveSchedule, R
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.storage.commands import ReportDisk
+from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
@@ -29,7 +30,9 @@ SNAPSHOT = {"consistency": "frozen", "allocated_bytes": 1 << 20}
 
 def record_vm_changes(log: LogRecorder) -> None:
     names = {"image": "tiny", "network": "default", "pool": "default"}
-    vm = log.run(CreateVm(name="changed", node=NODE, **{noun: log.id(noun, name) for noun, name in names.items()}))["vm"]
+    vm = log.run(CreateVm(name="changed", node=NODE, **{noun: log.id(noun, name) for noun, name in names.items()}))[
+        "vm"
+    ]
     log.expect_refusal("vm-busy", AddDisk(vm=vm, size_gb=1))
     _settle(log, vm)
     log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="serial"))
@@ -118,9 +121,17 @@ def _record_schedules(log: LogRecorder, vm: str) -> None:
         assert [log.run(run)["result"] for _ in range(2)] == ["done", "not-due"]
         for _ in range(tasks):
             _end_task(log, vm)
+    _do(log, CreateSnapshot(vm=vm, name=_name_of_next_snapshot(log)))
+    assert log.run(run)["result"] == "refused"
     log.advance_time(3_600_000)
     assert log.run(run)["result"] == "missed"
     log.run(RemoveSchedule(schedule=schedule))
     reboot = log.run(AddSchedule(vm=vm, what="reboot", cron="* * * * *"))["schedule"]
     log.advance_time(60_000)
     assert log.run(RunSchedule(schedule=reboot, node=NODE))["result"] == "done"
+
+
+def _name_of_next_snapshot(log: LogRecorder) -> str:
+    rest_ms = 1000 - log.engine.now_ms % 1000
+    log.advance_time(60_000 + rest_ms)  # the next entries are in one second
+    return rfc3339(log.engine.now_ms + 60_000 + rest_ms)[:19].replace(":", "-").replace("T", "_")

@@ -93,7 +93,7 @@ class SetPasswordTask(tasks.Task, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     levels=(2,),
-    examples=("girginosvm vm password web01 --user root --password-file -",),
+    examples=('girginosvm vm password web01 --user root --password-file - <<< "$PASSWORD"',),
 )
 class SetGuestPassword(Command, frozen=True, kw_only=True):
     """The guest agent sets it. It works at the console; whether SSH accepts passwords is up to the guest."""

@@ -1,7 +1,7 @@
 """Commands for images."""
 
 import re
-from typing import Annotated, ClassVar, Final, Literal
+from typing import Annotated, ClassVar, Literal
 
 from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
@@ -13,10 +13,16 @@ from girginosvm.features.operation import service as operations
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
-_OTHER_USER_SQL: Final = (
-    "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_option WHERE instr(options, ?1) "
-    "UNION SELECT vm FROM vm_task WHERE instr(task, ?1)) ORDER BY name, id LIMIT 1"
-)
+
+def _require_not_in_drive(tx: Tx, image: Row) -> None:
+    user = tx.one(
+        "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_option WHERE instr(options, ?1) "
+        "UNION SELECT vm FROM vm_task WHERE instr(task, ?1)) ORDER BY name, id LIMIT 1",
+        (image["id"],),
+    )
+    if user is not None:
+        detail = f"cannot delete image {image['name']}: VM {user['name']} has it in its drive, or is rebuilt from it"
+        raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user["name"]} --iso ""')
 
 
 @action(
@@ -213,9 +219,8 @@ class RemoveImage(Command, frozen=True, kw_only=True):
                 f"cannot delete image {row['name']}: the retained disk {retained_disk['path']} is a linked clone of it",
                 hint="girginosvm storage disk list shows retained disks; storage disk delete deletes one",
             )
-        if tx.level > 1 and (user := tx.one(_OTHER_USER_SQL, (self.image,))):
-            detail = f"cannot delete image {row['name']}: VM {user['name']} has it in its drive, or is rebuilt from it"
-            raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user["name"]} --iso ""')
+        if tx.level > 1:
+            _require_not_in_drive(tx, row)
         tx.execute("DELETE FROM image WHERE id = ?", (self.image,))
         tx.execute(
             "INSERT INTO image_gone SELECT image, node, ? FROM image_copy WHERE image = ?", (row["format"], self.image)

@@ -12,7 +12,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem, Unavailable
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.features.context import NodeContext
-from girginosvm.features.metrics import history, requests
+from girginosvm.features.metrics import history_files, requests
 from girginosvm.features.metrics.prometheus import format_metrics
 from girginosvm.features.metrics.requests import LoadHistory, VmLoad, VmLoads
 from girginosvm.features.metrics.sampler import history_path, present_loads
@@ -51,7 +51,7 @@ async def _node_history(context: NodeContext, request: requests.ShowNodeHistory,
     if request.node != context.node:
         return await _ask(context, request.node, f"metrics?range={request.range}&vm={request.vm}", actor, LoadHistory)
     path, time_s = history_path(context, request.vm), context.clock.wall_ms() // 1000
-    return await asyncio.to_thread(history.read, path, time_s, request.range)
+    return await asyncio.to_thread(history_files.read, path, time_s, request.range)
 
 
 async def _vm_history(context: NodeContext, request: requests.ShowVmHistory, actor: Actor) -> LoadHistory:

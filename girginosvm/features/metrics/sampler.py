@@ -12,7 +12,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.vm_types import Counters
 from girginosvm.features.context import NodeContext
-from girginosvm.features.metrics import history
+from girginosvm.features.metrics import history_files
 from girginosvm.features.metrics.requests import Load
 from girginosvm.features.work_queue import WorkQueue
 
@@ -97,9 +97,9 @@ class Sampler:
         directory = history_path(self._context, "").parent
         directory.mkdir(parents=True, exist_ok=True)
         for vm, load in loads.items():
-            history.append(history_path(self._context, vm), time_s, load)
+            history_files.append(history_path(self._context, vm), time_s, load)
         if self._pruned_day != time_s // 86_400:
             self._pruned_day = time_s // 86_400
             for file in directory.iterdir():
-                if file.stat().st_mtime < time_s - history.MAX_AGE_S:
+                if file.stat().st_mtime < time_s - history_files.MAX_AGE_S:
                     file.unlink()

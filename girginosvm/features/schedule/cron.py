@@ -6,10 +6,12 @@ Not a library: entries of the log depend on the result, so it must never change 
 from __future__ import annotations
 
 import re
-from datetime import UTC, date, datetime, timedelta
 from typing import Final, NamedTuple
 
+from girginosvm.features.timestamps import calendar_day
+
 _MINUTE_MS: Final = 60_000
+_DAY_MS: Final = 1440 * _MINUTE_MS
 _SEARCHED_DAYS: Final = 8 * 366 + 1  # from one 29 February to the next
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
@@ -37,18 +39,16 @@ class Cron(NamedTuple):
 
     def next_after(self, time_ms: int) -> int:
         """The first matching minute after this time. Raises ValueError if there is none."""
-        first_day = datetime.fromtimestamp(time_ms // 1000, UTC).date()
-        for day in (first_day + timedelta(number) for number in range(_SEARCHED_DAYS)):
-            midnight_ms = (day - date(1970, 1, 1)).days * 1440 * _MINUTE_MS
-            for hour in self.hours if self._matches(day) else ():
+        for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms + _SEARCHED_DAYS * _DAY_MS, _DAY_MS):
+            for hour in self.hours if self._matches(*calendar_day(midnight_ms)) else ():
                 for minute in self.minutes:
                     if (due_ms := midnight_ms + (60 * hour + minute) * _MINUTE_MS) > time_ms:
                         return due_ms
         raise ValueError("no date matches it")
 
-    def _matches(self, day: date) -> bool:
-        matches = day.day in self.days, any(weekday % 7 == day.isoweekday() % 7 for weekday in self.weekdays)
-        return day.month in self.months and (all(matches) if self.needs_both else any(matches))
+    def _matches(self, month: int, day: int, weekday: int) -> bool:
+        matches = day in self.days, any(wanted % 7 == weekday % 7 for wanted in self.weekdays)
+        return month in self.months and (all(matches) if self.needs_both else any(matches))
 
 
 def parse_cron(text: str) -> Cron:

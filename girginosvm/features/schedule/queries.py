@@ -57,6 +57,7 @@ def _to_response(reader: Reader, row: Row) -> Schedule:
 class ListSchedules(Query, frozen=True, kw_only=True):
     """Each with its next run, and the result of its last one."""
 
+    etag_rows = (("schedule", "vm"),)
     vm: VmRef
 
     def fetch(self, reader: Reader) -> Schedules:

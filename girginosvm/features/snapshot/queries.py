@@ -56,6 +56,7 @@ def _to_response(row: Row) -> Snapshot:
 class ListSnapshots(Query, frozen=True, kw_only=True):
     """Each with its time, its consistency and the space that is reserved for it."""
 
+    etag_rows = (("snapshot", "vm"),)
     vm: VmRef
 
     def fetch(self, reader: Reader) -> Snapshots:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+from functools import partial
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import PoolFacts
+from girginosvm.core.host_types import ObservedDomain, PoolFacts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.work_queue import WorkQueue
@@ -14,6 +15,11 @@ from girginosvm.state.sqlite import Row
 
 # Free space changes all the time. Smaller changes are not worth a log entry.
 _REPORT_STEP_BYTES = 256 * 1024 * 1024
+_RETRY_S = 1.0
+
+
+def _is_outdated(reader: Reader, domain: ObservedDomain) -> bool:
+    return bool(reader.one("SELECT 1 FROM vm WHERE id = ? AND generation > ?", (domain.id, domain.generation)))
 
 
 class StorageReconciler:
@@ -41,12 +47,11 @@ class StorageReconciler:
         for row in rows:
             await self._check_pool(row, counts_volumes=row["path"] not in counted)
             counted.add(row["path"])
-        await self._delete_disks()
-        return None
+        return None if await self._delete_disks() else _RETRY_S
 
-    async def _delete_disks(self) -> None:
+    async def _delete_disks(self) -> bool:
         """Delete the disks that users have asked to delete. One that an unmanaged VM uses by now, for example after
-        `virt-install --import`, is not deleted."""
+        `virt-install --import`, is not deleted. Returns false while a VM is still defined with a disk it has lost."""
 
         def disks_to_delete(reader: Reader) -> list[Row]:
             sql = "SELECT id, path FROM disk_kept WHERE node = ? AND deleting ORDER BY id"
@@ -54,13 +59,18 @@ class StorageReconciler:
 
         rows: list[Row] = await self._context.read(disks_to_delete)
         if not rows:
-            return
+            return True
         domains = await self._context.host.domains.observe()
-        users = {os.path.realpath(disk.path): domain.name for domain in domains for disk in domain.disks if disk.path}
+        users = {os.path.realpath(disk.path): domain for domain in domains for disk in domain.disks if disk.path}
+        is_done = True
         for row in rows:
             path, problem = self._context.host_path(row["path"]), None
-            if user := users.get(os.path.realpath(path)):
-                problem = HostError("disk-taken", f"cannot delete {path}: the unmanaged VM {user} uses it")
+            user = users.get(os.path.realpath(path))
+            if user and await self._context.read(partial(_is_outdated, domain=user)):
+                is_done = False
+                continue
+            if user:
+                problem = HostError("disk-taken", f"cannot delete {path}: the unmanaged VM {user.name} uses it")
             else:
                 try:
                     await self._context.host.volumes.remove(path)
@@ -74,6 +84,7 @@ class StorageReconciler:
                     problem=problem.detail[:1000] if problem else "",
                 )
             )
+        return is_done
 
     async def _check_pool(self, row: Row, *, counts_volumes: bool) -> None:
         """Check and report one pool. Its volumes are counted only if ``counts_volumes``, so that pools which share a

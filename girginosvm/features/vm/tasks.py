@@ -116,8 +116,11 @@ def start_task(tx: Tx, row: Row, task: Task) -> OperationStarted:
 
 def kept_power(tx: Tx, row: Row) -> str:
     """The desired power for a new generation that is no request to start: a guest that has shut down stays off."""
-    sql = "SELECT 1 FROM vm_found WHERE vm = ? AND generation = ? AND state = 'stopped' AND reason = 'shutdown'"
-    return "off" if tx.one(sql, (row["id"], row["generation"])) else str(row["power"])
+    has_shut_down = tx.one(
+        "SELECT 1 FROM vm_found WHERE vm = ? AND generation = ? AND state = 'stopped' AND reason = 'shutdown'",
+        (row["id"], row["generation"]),
+    )
+    return "off" if has_shut_down else str(row["power"])
 
 
 def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
@@ -171,8 +174,10 @@ class ReportTask(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        sql = "SELECT 1 FROM vm_task t JOIN vm ON vm.id = t.vm WHERE t.vm = ? AND t.created_index = ? AND node = ?"
-        if not tx.one(sql, (self.vm, self.task, self.node)):
+        if not tx.one(
+            "SELECT 1 FROM vm_task t JOIN vm ON vm.id = t.vm WHERE t.vm = ? AND t.created_index = ? AND node = ?",
+            (self.vm, self.task, self.node),
+        ):
             raise PreconditionFailed("generation-stale", f"the work on VM {self.vm} has ended already")
         if self.problem_code:
             cancel_task(tx, self.vm, self.problem_code, self.problem)

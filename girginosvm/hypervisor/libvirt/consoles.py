@@ -29,7 +29,7 @@ class LibvirtConsoles:
         connected = await self._connection.call(
             f"opening the console of {vm}", lambda connection: connect(require_running(connection, vm))
         )
-        return _SocketChannel(*await asyncio.open_unix_connection(sock=connected, limit=_CHUNK_BYTES))
+        return SocketChannel(*await asyncio.open_unix_connection(sock=connected, limit=_CHUNK_BYTES))
 
 
 def _connect_serial(domain: Any) -> socket.socket:
@@ -54,17 +54,22 @@ def _connect_screen(domain: Any) -> socket.socket:
     return socket.socket(fileno=domain.openGraphicsFD(kinds.index("vnc"), libvirt.VIR_DOMAIN_OPEN_GRAPHICS_SKIPAUTH))
 
 
-class _SocketChannel:
+class SocketChannel:
+    """The interface ``Channel``."""
+
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def receive(self) -> bytes:
+        """See ``Channel``."""
         return await self._reader.read(_CHUNK_BYTES)
 
     async def send(self, data: bytes) -> None:
+        """See ``Channel``."""
         self._writer.write(data)
         await self._writer.drain()
 
     async def close(self) -> None:
+        """See ``Channel``."""
         self._writer.close()

@@ -84,7 +84,7 @@ async def find_image(
     problem = await asyncio.to_thread(_signature_problem, mirror, index, trust_key, trusted)
     if problem and not insecure:
         raise SafetyCheckFailed("image-unsigned", problem, hint="--insecure accepts the image and marks it as unsigned")
-    images = _parse_index(mirror, index)
+    images = parse_index(mirror, index)
     for image in images:
         if image.name == name:
             return MirrorImage(image, _location(mirror, image.file), signed=not problem)
@@ -94,7 +94,7 @@ async def find_image(
 
 async def list_images(mirror: str, *, trusted: tuple[str, ...] = ()) -> tuple[CatalogueImage, ...]:
     """Return the images in the catalogue of ``mirror``. Its signature is checked only when one of them is fetched."""
-    return _parse_index(mirror, await _read_index(mirror, trusted))
+    return parse_index(mirror, await _read_index(mirror, trusted))
 
 
 async def _read_index(mirror: str, trusted: tuple[str, ...]) -> bytes:
@@ -108,7 +108,8 @@ async def _read_index(mirror: str, trusted: tuple[str, ...]) -> bytes:
     return await asyncio.to_thread(_read_file, mirror, "index.json", trusted)
 
 
-def _parse_index(mirror: str, index: bytes) -> tuple[CatalogueImage, ...]:
+def parse_index(mirror: str, index: bytes) -> tuple[CatalogueImage, ...]:
+    """Return the images in a catalogue. Raises Invalid ``catalogue-invalid``."""
     try:
         return msgspec.convert(_normalize(msgspec.json.decode(_decode(index))), Catalogue, strict=False).images
     except (msgspec.MsgspecError, ValueError) as error:

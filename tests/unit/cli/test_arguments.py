@@ -83,9 +83,12 @@ def test_every_help_example_parses(
     command: commands.CliCommand, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
     for example in command["examples"]:
-        for name in re.findall(r"\w+\.(?:pem|json|yaml)", example):
-            Path(name).write_text("a certificate or key")
+        for name in re.findall(r"[\w./-]+\.(?:pem|json|yaml|pub)", example):
+            file = tmp_path / name.lstrip("/")
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text("a certificate or key")
         line, _, stdin = example.partition(" <<< ")
         monkeypatch.setattr(sys, "stdin", io.StringIO(f"{stdin}\n"))
         if line.startswith("girginosvm "):

@@ -1,5 +1,6 @@
 """Previews, questions and dry runs of destructive commands."""
 
+import re
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -10,6 +11,12 @@ from girginosvm.cli.command_table import COMMANDS
 from tests.unit.cli.conftest import VM, Terminal
 
 DESTRUCTIVE_COMMANDS = [command for command in COMMANDS if command.get("destructive")]
+
+
+def command_words(command: dict[str, Any]) -> list[str]:
+    """The command with x for each name."""
+    options = ["--number=1" for field in command["fields"] if field["name"] == "number"]
+    return [*command["name"].split(), *["x"] * len(command["positionals"]), *options]
 
 
 def test_dry_run_sends_only_get_requests(agent: Any, run_cli: Callable[..., Any]) -> None:
@@ -129,8 +136,7 @@ def test_vm_destroy_needs_no_confirmation_in_script(agent: Any, run_cli: Callabl
 def test_commands_with_preview_need_confirmation_in_script(
     agent: Any, run_cli: Callable[..., Any], command: dict[str, Any]
 ) -> None:
-    words = [*command["name"].split(), *(["x"] * len(command["positionals"]))]
-    path = command["path"].replace("{" + "".join(command["positionals"]) + "}", "x")
+    words, path = command_words(command), re.sub(r"\{\w+\}", "x", command["path"])
     agent.on(command["method"], path, (200, {}))
     result = run_cli(words)
     if command.get("preview_path"):
@@ -155,6 +161,7 @@ def test_every_destructive_command_has_preview(
     preview = {"id": "x1", "name": "what would go"}
     for path in (
         "/v1/vms/x",
+        "/v1/vms/x/snapshots/x",
         "/v1/images/x",
         "/v1/disks?filter=id~x",
         "/v1/membership/members/x/parting",
@@ -164,7 +171,7 @@ def test_every_destructive_command_has_preview(
         "/v1/retention",
     ):
         agent.on("GET", path, (200, {"items": [preview]} if "disks" in path or "centers" in path else preview))
-    result = run_cli([*command["name"].split(), *(["x"] * len(command["positionals"])), "--dry-run"])
+    result = run_cli([*command_words(command), "--dry-run"])
     assert result.code == 0
     assert "what would go" in result.stdout
     assert [request.method for request in agent.requests] == ["GET"]

@@ -49,6 +49,8 @@ def test_option_of_another_tool_gets_hint(line: str, hint: str) -> None:
         ("start web01", "vm start"),
         ("launch tiny web9", "vm create"),
         ("vm logs web01", "vm serial"),
+        ("vm resize web01", "vm set"),
+        ("snapshot create web01", "vm snapshot create"),
         ("vm shwo web01", "vm show"),
         ("node drain h1", ""),
         ("cluster verify", "doctor"),
@@ -75,12 +77,8 @@ def test_command_of_another_tool_gets_suggestion(words: str, suggestion: str) ->
 @pytest.mark.parametrize(
     ("words", "reason", "hint"),
     [
-        ("vm set web01 --memory 256", "changing a VM after its creation", "vm create NAME"),
-        ("vm resize web01", "changing a VM after its creation", "vm create NAME"),
-        ("vm snapshot web01", "snapshots and backups", "inside the guest"),
-        ("vm snapshot create web01", "snapshots and backups", "inside the guest"),
-        ("vm console web01", "a console with input", "girginosvm vm serial VM --follow"),
-        ("vm clone web01 web02", "copying a VM", "vm create NAME"),
+        ("vm backup web01", "backups", "inside the guest"),
+        ("vm pause web01", "pausing a VM", "vm stop VM"),
         ("update check", "release 1 has no 'update check'", "girginosvm --help"),
         ("quota set", "release 1 has no 'quota set'", "girginosvm --help"),
     ],

@@ -60,8 +60,8 @@ def test_panel_sends_idempotency_key_only_where_accepted():
     from girginosvm.features.registry import REGISTRY as ALL_FEATURES
 
     source = (Path(__file__).parents[3] / "assets/web/http.js").read_text(encoding="utf-8")
-    (pattern,) = re.findall(r"hasNoIdempotencyKey = \(path\) =>\s*/(.+)/\.test\(path\);", source)
-    keyless = re.compile(pattern.replace(r"\/", "/"))
+    function = source.partition("hasNoIdempotencyKey = ")[2].partition(";")[0]
+    keyless = re.compile("|".join(re.findall(r"/(\^.+)/\.test\(path\)", function)))
     changes = [kind for kind in ALL_FEATURES.actions if kind.action.method != "GET"]
     user_changes = [kind for kind in changes if not kind.action.permission.endswith(".report")]  # sent by users
     assert len(user_changes) > 40

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 from unittest.mock import MagicMock
 
-from girginosvm.core.action import AgentRequest
-from girginosvm.daemon.api.backend import Services, request_handlers
+from girginosvm.daemon.api.backend import ApiBackend, Services
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http import streams
 
@@ -14,9 +13,8 @@ from girginosvm.http import streams
 def test_every_agent_request_has_one_handler() -> None:
     anything: Any = MagicMock()
     services = Services(*[anything] * len(Services._fields))
-    json_requests = {
-        kind.action.name for kind in request_handlers(services, anything) | REGISTRY.handlers(AgentRequest)
-    }
-    streaming_requests = set(streams.handlers(anything))
-    assert json_requests | streaming_requests == set(REGISTRY.agent_requests)
-    assert not json_requests & streaming_requests
+    backend = ApiBackend(anything, anything, anything, anything, services, anything, cluster="")
+    answered = {kind.action.name for kind in backend._handlers}
+    streaming_requests = set(streams.handlers(anything, anything))
+    assert answered | streaming_requests == set(REGISTRY.agent_requests)
+    assert answered & streaming_requests == {"ExportMetrics"}  # its answer is a text

@@ -13,6 +13,7 @@ from girginosvm.features.arpguard.commands import ReportViolations
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
+from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy import Policy
@@ -28,8 +29,10 @@ from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
+from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
+from girginosvm.features.vm.tasks import ReportTask
 from girginosvm.features.vm_import.commands import ImportVm
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
@@ -41,6 +44,9 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportVm": lambda: ReportVm(vm="v", node=NODE, state="running"),
     "ReportForeign": lambda: ReportUnmanagedVms(node=NODE, domains=()),
     "ExpireRequest": lambda: ExpireRequest(vm="v", node=NODE, generation=1),
+    "ReportTask": lambda: ReportTask(vm="v", node=NODE, task=1),
+    "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
+    "RunSchedule": lambda: RunSchedule(schedule="s", node=NODE),
     "ReportDiskSizes": lambda: ReportDiskSizes(vm="v", node=NODE, sizes=((0, 1),)),
     "ReportTargetReady": lambda: ReportTargetReady(vm="v", node=NODE, generation=1, port=49152),
     "CompleteMigration": lambda: CompleteMigration(vm="v", node=NODE, generation=1),

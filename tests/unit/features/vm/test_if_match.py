@@ -180,7 +180,8 @@ def test_every_query_with_etag_names_its_rows(engine: Engine, command: str) -> N
     assert query.etag_rows
     for table, column in query.etag_rows:
         assert engine.rows("SELECT 1 FROM pragma_table_info(?) WHERE name = ?", table, column)
-    assert len(query.action.path_fields) == 1 or {column for _, column in query.etag_rows} == {"one"}
+    fields = query.action.path_fields  # the rows are found by the first one
+    assert len(fields) == 1 or {column for _, column in query.etag_rows} == {fields[0] if fields else "one"}
 
 
 async def test_single_resources_are_checked_in_the_log(engine: Engine, harness: ExecutorHarness) -> None:

@@ -1,8 +1,9 @@
 """The steps that are planned for a VM, with their reasons."""
 
+import msgspec
 import pytest
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.messages import message
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
 from girginosvm.features.vm.plan import (
@@ -52,7 +53,9 @@ def desired(**changes: object) -> DesiredVm:
 
 
 def domain(power: PowerState = PowerState.RUNNING, generation: int = 1, managed: bool = True) -> ObservedDomain:
-    return ObservedDomain(id="a", name="a", managed=managed, generation=generation, power=power)
+    disks = (DiskSpec(DISK.path, "qcow2", "vda", serial="a-0"), DiskSpec("/seed", "raw", "vdb", serial="cidata"))
+    hardware = {"vcpu": 1, "memory_bytes": 1, "disks": disks, "nics": (ObservedNic(NIC.mac, NIC.bridge, NIC.tap),)}
+    return ObservedDomain(id="a", name="a", managed=managed, generation=generation, power=power, **hardware)
 
 
 def observed(**changes: object) -> ObservedVm:
@@ -205,7 +208,7 @@ def test_only_disks_never_created_are_not_retained() -> None:
 
 
 def paused(reason: str, generation: int = 1) -> ObservedDomain:
-    return ObservedDomain(id="a", name="a", managed=True, generation=generation, power=PowerState.PAUSED, reason=reason)
+    return msgspec.structs.replace(domain(PowerState.PAUSED, generation), reason=reason)
 
 
 REACHED = desired(reported_generation=1)

@@ -11,12 +11,17 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from girginosvm.features.metrics.requests import LoadHistory
 from tests.support import fake_daemon
 from tests.support.lab.prerequisites import BROWSER
 
 # An element that each page has once it is drawn.
 READY = "tr[data-id], .verdict, .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log"
 ARGUMENTS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"]
+
+
+async def _show_no_load(_: web.Request) -> web.Response:
+    return web.json_response({name: [] for name in LoadHistory.__struct_fields__} | {"step_s": 60})
 
 
 class FakeDaemonThread:
@@ -33,7 +38,9 @@ class FakeDaemonThread:
 
     def _run(self) -> None:
         asyncio.set_event_loop(self.loop)
-        self.runner = web.AppRunner(fake_daemon.fake_application(self.fake), shutdown_timeout=0.1)
+        application = fake_daemon.fake_application(self.fake)
+        application.router.add_get("/v1/nodes/{id}/metrics", _show_no_load)
+        self.runner = web.AppRunner(application, shutdown_timeout=0.1)
         self.loop.run_until_complete(self.runner.setup())
         site = web.TCPSite(self.runner, "127.0.0.1", 0)
         self.loop.run_until_complete(site.start())

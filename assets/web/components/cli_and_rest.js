@@ -124,6 +124,6 @@ function flags(name, value, schema) {
   if (value?.length === 0 && schema?.default?.length > 0 && schema.isCurrent) return [[flag, "''"]];
   if (Array.isArray(value)) return value.map((item) => [flag, quote(item)]);
   if (typeof value === "boolean") return [[value ? flag : flag.replace("--", "--no-"), ""]];
-  if (schema?.["x-file"] && String(value).length > 40) return [[flag, "FILE"]];
+  if (schema?.["x-file"] && value) return [[`--${schema["x-file"]}`, "FILE"]];
   return value === null || value === "" ? [] : [[flag, quote(String(value))]];
 }

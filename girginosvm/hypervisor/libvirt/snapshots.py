@@ -22,7 +22,8 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DiskSpec
 from girginosvm.core.vm_types import Consistency, SnapshotSpec
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
+from girginosvm.hypervisor.libvirt.domain_xml import parse_domain, sockets_and_logs
+from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
 from girginosvm.hypervisor.storage import qemu_img
 
@@ -172,6 +173,7 @@ def _save_memory(domain: Any, path: str) -> None:
 
 def _load_memory(connection: Any, spec: SnapshotSpec) -> None:
     """With libvirt's flag for a paused guest, it could not be told from one that a migration has paused."""
+    create_directories(connection, *sockets_and_logs(connection.saveImageGetXMLDesc(spec.memory_path, 0)))
     connection.restoreFlags(spec.memory_path, None, libvirt.VIR_DOMAIN_SAVE_RUNNING)
     require_running(connection, spec.vm).suspend()
 

@@ -9,7 +9,16 @@ import pytest
 from lxml import etree
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, ObservedNic, PowerState
+from girginosvm.core.host_types import (
+    Acceleration,
+    DiskSpec,
+    DomainSpec,
+    Firmware,
+    Limits,
+    NicSpec,
+    ObservedNic,
+    PowerState,
+)
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     disk_xml,
@@ -50,7 +59,9 @@ UEFI = msgspec.structs.replace(
     nics=(NicSpec("52:54:00:00:00:02", "br9", "gvm0192f0c1b", mtu=9000),),
 )
 BLOCK_DEVICE = msgspec.structs.replace(BIOS, disks=(DiskSpec("/dev/drbd5", "raw", "vda", serial="root"),))
-SPECS = {"bios-tcg": BIOS, "uefi-kvm": UEFI, "block-device": BLOCK_DEVICE}
+LIMITS = Limits(disk_iops=500, disk_mib_s=20, network_mbit_s=100)
+LIMITED = msgspec.structs.replace(BIOS, limits=LIMITS, iso="/srv/images/rescue.qcow2", boots_iso=True)
+SPECS = {"bios-tcg": BIOS, "uefi-kvm": UEFI, "block-device": BLOCK_DEVICE, "limits-and-iso": LIMITED}
 
 
 def _is_valid(text: str) -> bool:

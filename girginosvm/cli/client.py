@@ -35,7 +35,7 @@ def open_upload(path: str) -> contextlib.AbstractContextManager[IO[bytes]]:
     if path.startswith(("https://", "http://")):
         from girginosvm.cli.download import Download  # rarely needed
 
-        return cast("Any", contextlib.closing(Download(path)))
+        return contextlib.closing(cast("IO[bytes]", Download(path)))
     return contextlib.nullcontext(sys.stdin.buffer) if path == "-" else open(os.path.expanduser(path), "rb")
 
 

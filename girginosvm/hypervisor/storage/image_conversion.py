@@ -60,6 +60,7 @@ def unpack(path: Path, check_growth: Callable[[int], None]) -> None:
         for allowed in (_COMPRESSIONS, ("tar",), _COMPRESSIONS):
             if (kind := detect_format(path)) not in allowed:
                 continue
+            source: Any
             with tarfile.open(path, "r:") if kind == "tar" else _COMPRESSIONS[kind](path) as source:
                 _write_sparse(_only_disk(source) if kind == "tar" else source, _temporary(path), check_growth)
             os.replace(_temporary(path), path)

@@ -103,7 +103,7 @@ def test_domain_xml_round_trip(name: str) -> None:
     assert (found.id, found.name, found.managed) == (spec.id, "web01-0192f0c1", True)
     assert (found.generation, found.epoch, found.power, found.reason) == (3, spec.epoch, PowerState.RUNNING, "booted")
     assert (found.vcpu, found.memory_bytes, found.firmware) == (4, 8 << 30, spec.firmware)
-    assert (found.acceleration, found.disks) == (spec.acceleration, spec.disks)
+    assert (found.acceleration, found.disks) == (spec.acceleration, (*spec.disks, *spec.drives))
     assert found.nics == tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics)
     assert sockets_and_logs(domain_xml(spec)) == (
         ("/run/vm/web01.serial", "/run/vm/web01.vnc"),

@@ -37,7 +37,7 @@ for kind in ("sysconfig", "network-manager"):
 """
 BATCH_OPTIONS = (
     *("-o", "KexAlgorithms=curve25519-sha256"),  # the default takes an emulated guest seconds
-    *("-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "LogLevel=ERROR"),
+    *("-o", "BatchMode=yes", "-o", "ConnectTimeout=60", "-o", "LogLevel=ERROR"),
     *("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null"),
 )
 

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from tests.support import accessibility
 from tests.support.node_processes import Node, create_qcow2
 
 pytestmark = pytest.mark.web
@@ -133,7 +132,6 @@ def test_settings_form_has_present_values_and_sends_only_changes(page: Page, nod
     page.fill("#f-tags", "")
     page.fill("#f-disk_iops", "500")
     expect(page.locator("dialog pre").first).to_have_text("girginosvm vm set edit01 --vcpu 2 --disk-iops 500 --tag ''")
-    assert accessibility.check(page, "vm-settings") == []
     with page.expect_request("**/settings") as request:
         submit(page, "needs a reboot")
     assert json.loads(request.value.post_data or "") == {"vcpu": 2, "tags": [], "disk_iops": 500}

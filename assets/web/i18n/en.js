@@ -592,6 +592,7 @@ export default {
   "fate.network.ipv6": "This network assigns IPv6 addresses only, from {cidr6}.",
   "fate.network.single": "free single addresses, routed by the node.",
   "fate.iso": "ISO image: the VM gets an empty disk, and the image in its drive.",
+  "fate.disk.iso": "Size of the empty disk. Empty: 32 GiB.",
   "op.vm.create": "Create {name}",
   "op.vm.start": "Start {name}",
   "op.vm.stop": "Stop {name}",

@@ -592,6 +592,7 @@ export default {
   "fate.network.ipv6": "Bu ağ yalnızca {cidr6} içinden IPv6 adresi atar.",
   "fate.network.single": "boş tekil adres; düğüm yönlendirir.",
   "fate.iso": "ISO imajı: sanal makineye boş bir disk verilir, imaj sürücüsüne takılır.",
+  "fate.disk.iso": "Boş diskin boyutu. Boş bırakılırsa 32 GiB.",
   "op.vm.create": "Oluşturma: {name}",
   "op.vm.start": "Başlatma: {name}",
   "op.vm.stop": "Kapatma: {name}",

@@ -63,7 +63,8 @@ const FIELD_NOTES = {
   },
   disk_gb(value, values) {
     const image = findByName("images", values.image);
-    return value === 0 && image && !image.iso ? t("fate.disk.image", { gib: number(image.virtual_gb) }) : null;
+    if (image?.iso) return t("fate.disk.iso");
+    return value === 0 && image ? t("fate.disk.image", { gib: number(image.virtual_gb) }) : null;
   },
   pool(name) {
     const pool = findByName("pools", name);

@@ -187,7 +187,7 @@ export function vmDetail(id, visit) {
       if (type === "change" && data.events.some((event) => event.subject_id === id)) {
         view?.load?.();
         load();
-      }
+      } else if (type === "change" && data.tables.includes("vm_restart")) load(); // it changes without an event
     }),
   ];
   load();

@@ -55,7 +55,9 @@ def read_header(file: BinaryIO, size: int) -> Header:
     if len(raw) < _HEADER.size or raw[:4] != _MAGIC:
         kind = next((name for magic, name in _OTHER_FORMATS.items() if raw.startswith(magic)), "")
         found = f"the image is in {kind} format" if kind else "the file is not a qcow2 image"
-        raise unsafe_image_error(f"{found}; mirrors and fake hosts take only qcow2 (convert it with: qemu-img convert -O qcow2)")
+        raise unsafe_image_error(
+            f"{found}; mirrors and fake hosts take only qcow2 (convert it with: qemu-img convert -O qcow2)"
+        )
     (_, version, backing, backing_size, cluster_bits, virtual, crypt, l1_size, l1, refs, ref_clusters, snapshots, _) = (
         _HEADER.unpack(raw)
     )

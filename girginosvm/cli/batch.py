@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 from collections.abc import Container
@@ -11,12 +12,26 @@ from girginosvm.cli import confirmation, remote
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation, translate_error
-from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning
+from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, usage_error
 from girginosvm.cli.output import Console
 from girginosvm.cli.progress import ProgressPrinter, check_operation, wait_for_operation
 
 # These errors concern the connection or the user: every other request would fail, too.
 _FATAL_CODES = frozenset({"agent-unreachable", "certificate-untrusted", "sign-in-needed", "url-invalid"})
+_STATES = (
+    "running",
+    "stopped",
+    "paused",
+    "crashed",
+    "failed",
+    "building",
+    "starting",
+    "stopping",
+    "destroying",
+    "unknown",
+)
+# For a second word that was meant as something else than a VM: the option that it needs.
+_SECOND_WORDS = {"vm migrate": "--target", "vm snapshot create": "--name"}
 
 
 class _Task:
@@ -47,6 +62,9 @@ class _Task:
 def select_vms(invocation: Invocation, client: Client) -> list[Invocation]:
     """Return an invocation for each VM that matches ``--filter``. A destructive command in a script needs ``--yes``."""
     options, names, cursor = invocation.options, list[str](), ""
+    for state in re.findall(r"(?:^|,)\s*state\s*!?=([^,]*)", options._filter.lower()):
+        if state.strip() not in _STATES:  # with != a typing error would select every VM
+            raise usage_error(f"there is no state {state!r}", f"the states are {', '.join(_STATES)}")
     while cursor or not names:
         page = client.get("/v1/vms", {"filter": options._filter, "limit": 1000, "cursor": cursor}).value
         names += [f"{vm['project']}/{vm['name']}" for vm in page["items"]]
@@ -71,7 +89,7 @@ def execute_all(invocations: list[Invocation], client: Client, console: Console)
         for task in tasks:
             if task.invocation in refused:
                 task.fail(refused[task.invocation])
-    elif first.command["name"] == "vm migrate":
+    elif first.command["name"] in _SECOND_WORDS:
         _require_vms(invocations, client, console)
     for task in tasks:
         if task.error is None:
@@ -85,7 +103,7 @@ def execute_all(invocations: list[Invocation], client: Client, console: Console)
 
 
 def _require_vms(invocations: list[Invocation], client: Client, console: Console) -> None:
-    """Raise the error of a VM that does not exist before any of them moves. The name may be meant as the target."""
+    """Raise the error of a VM that does not exist before any of them is changed."""
     for invocation in invocations:
         try:
             client.get(invocation.fill_path("/v1/vms/{vm}"))
@@ -93,7 +111,8 @@ def _require_vms(invocations: list[Invocation], client: Client, console: Console
             if error.code != "vm-missing":
                 raise
             name = invocation.values["vm"]
-            hint = f"no VM was moved; to name the node: {console.prog} vm migrate VM --target {name}"
+            command = invocation.command["name"]
+            hint = f"no VM was changed; did you mean: {console.prog} {command} VM {_SECOND_WORDS[command]} {name}"
             raise CliError(error.family, "vm-missing", error.detail, hint=hint) from error
 
 

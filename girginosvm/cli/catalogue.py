@@ -24,6 +24,9 @@ def write_catalogue(directory: Path, key_path: Path) -> dict[str, Any]:
     index = directory / "index.json"
     if key_path.resolve().is_relative_to(directory.resolve()):
         raise usage_error("the key must not be in the directory of the mirror, where everybody can read it")
+    if (directory / "index.json.sig").exists() and not key_path.exists():
+        detail = f"there is no key {key_path}, and the mirror is signed: nodes would refuse a new key"
+        raise usage_error(detail, "name the key of the mirror; to replace it, delete index.json.sig first")
     try:
         before = {image.file: image for image in parse_index(str(index), index.read_bytes())} if index.exists() else {}
         images = tuple(_describe(file, before.get(file.name)) for file in sorted(directory.glob("*.qcow2")))

@@ -5,6 +5,7 @@ cloud-init ignores settings that it cannot use and says so only in the guest's l
 
 from __future__ import annotations
 
+import difflib
 import json
 import re
 from typing import Any, Final
@@ -41,6 +42,7 @@ _SETTINGS: Final = (
     "users",
     "write_files",
 )
+_MIN_SIMILARITY: Final = 0.9  # one wrong letter in a long name
 # Settings that are text for the guest, also when YAML reads a number, a date or a truth value.
 _TEXT_SETTINGS: Final = frozenset(
     {"password", "passwd", "plain_text_passwd", "hashed_passwd", "hostname", "fqdn", "content"}
@@ -71,8 +73,10 @@ def check_settings(config: dict[str, Any]) -> None:
     files = enumerate(config.get("write_files") or [], 1)
     if without_path := next((number for number, file in files if not file.get("path")), 0):
         raise ignored_error(f"entry {without_path} of write_files has no path", _PART)
+    known = {_normalize(setting): setting for setting in _SETTINGS}
     for name in config:
-        correct = next((setting for setting in _SETTINGS if _normalize(name) == _normalize(setting)), name)
+        similar = difflib.get_close_matches(_normalize(name)[:40], known, n=1, cutoff=_MIN_SIMILARITY)
+        correct = known[similar[0]] if similar else name
         if name not in (correct, "user"):  # `user` is a setting of its own, not a misspelt `users`
             raise ignored_error(f"unknown setting {str(name)[:40]!r}; did you mean {correct}?", _PART)
     if isinstance(config.get("network"), dict) and "version" in config["network"]:

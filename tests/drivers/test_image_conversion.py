@@ -3,6 +3,9 @@
 import bz2
 import gzip
 import lzma
+import os
+import random
+import struct
 import subprocess
 import tarfile
 
@@ -14,6 +17,8 @@ from girginosvm.hypervisor.storage.image_store import ImageStore
 
 pytestmark = pytest.mark.host
 
+PARTITION = struct.pack("<4xB3xII", 0x83, 2048, 7 * 2048)
+
 
 def run(*arguments):
     subprocess.run(["qemu-img", *map(str, arguments)], check=True, capture_output=True)
@@ -21,7 +26,9 @@ def run(*arguments):
 
 @pytest.fixture
 def raw(tmp_path):
-    (tmp_path / "disk.raw").write_bytes((b"a" * 510 + b"\x55\xaa").ljust(4 << 20, b"\0") + b"z" * (4 << 20))
+    (tmp_path / "disk.raw").write_bytes(
+        (b"a" * 446 + PARTITION.ljust(64, b"\0") + b"\x55\xaa").ljust(4 << 20, b"\0") + b"z" * (4 << 20)
+    )
     return tmp_path / "disk.raw"
 
 
@@ -55,6 +62,16 @@ async def test_image_keeps_its_content(raw, upload, options, compress):
     await convert(upload)
     run("compare", "-f", "raw", "-F", "qcow2", raw, upload)
     assert list(upload.parent.iterdir()) == [upload]
+
+
+@pytest.mark.parametrize("options", ["raw", "vmdk", "vmdk -o subformat=streamOptimized", "vhdx", "vpc", "vdi"])
+async def test_image_without_its_end_is_refused(raw, upload, options):
+    raw.write_bytes(raw.read_bytes()[: 4 << 20] + random.Random(1).randbytes(4 << 20))
+    run("convert", "-O", *options.split(), raw, upload)
+    os.truncate(upload, upload.stat().st_size * 6 // 10)
+    with pytest.raises(Problem) as caught:
+        await convert(upload)
+    assert caught.value.code == "image-unsafe"
 
 
 async def test_ova_gives_its_only_disk(raw, upload):

@@ -147,7 +147,12 @@ def test_filter_selects_the_vms_of_a_command(run_in_shell: RunInShell) -> None:
     run_in_shell("for n in a b c; do girginosvm vm create $n --image almalinux-10 --memory 64 --tag x-$n,many; done")
     stopped = run_in_shell("girginosvm vm set b --tag '' >&2 && girginosvm vm stop --filter tags=many")
     assert stopped.stdout.splitlines() == ["default/a: done", "default/c: done"]
-    for arguments, exit_code in (("--filter tags=many", 10), ("--filter ''", 2), ("--filter tags=none --yes", 4)):
+    for arguments, exit_code in (
+        ("--filter tags=many", 10),
+        ("--filter 'state!=runing'", 2),
+        ("--filter ''", 2),
+        ("--filter tags=none --yes", 4),
+    ):
         assert run_in_shell(f"girginosvm vm delete {arguments}").returncode == exit_code
     assert run_in_shell("girginosvm vm delete --filter tags=many --yes").returncode == 0
     assert run_in_shell("girginosvm vm list -f csv --fields name").stdout.split() == ["name", "b"]

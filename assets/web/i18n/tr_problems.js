@@ -143,6 +143,7 @@ export default {
   "title.installer-missing": "Bu düğümde başka sunucular için kurulum dosyası yok",
   "title.interface-missing": "Ağ arayüzü bulunamadı",
   "title.internal-error": "İç hata",
+  "title.firewall-missing": "Sanal makineye bu ağ için güvenlik duvarı gerekiyor",
   "title.iso-missing": "Bir ISO imajı gerekiyor",
   "title.join-brings": "Katılım, kümeye sanal makine ya da imaj getiriyor",
   "title.join-conflicts": "Adlar ya da adresler kümeyle çakışıyor",

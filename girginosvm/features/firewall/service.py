@@ -79,6 +79,15 @@ def apply_preset_to_new_vm(tx: Tx, vm: str, preset: str, network: str) -> None:
         store(tx, vm, policy)
 
 
+def require_chosen_policy(tx: Tx, vm: Row, network: str) -> None:
+    """Raise Conflict ``firewall-missing`` if the network has a preset, and no user has set a firewall for the VM."""
+    row = networks.get_network(tx, network)
+    if row["firewall"] != "open" and not tx.one("SELECT 1 FROM firewall WHERE vm = ?", (vm["id"],)):
+        detail = f"VMs in network {row['name']} get the firewall {row['firewall']}, but VM {vm['name']} has none"
+        hint = f"choose one first, which may be open: girginosvm fw preset {vm['name']} --name PRESET"
+        raise Conflict("firewall-missing", detail, hint=hint)
+
+
 def copy_policy(tx: Tx, source: str, vm: str) -> None:
     """Give a new VM the confirmed rules of another one."""
     if row := tx.one("SELECT * FROM firewall WHERE vm = ?", (source,)):

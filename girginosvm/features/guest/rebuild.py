@@ -74,7 +74,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
     confirm: Annotated[bool, field("Confirms that the system in the VM is replaced.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm)
+        row = get_changeable_vm(tx, self.vm, "be rebuilt")
         if not self.confirm:
             raise SafetyCheckFailed(
                 "confirm-missing", f"this replaces the system of VM {row['name']}", hint="--confirm"

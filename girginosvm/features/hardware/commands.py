@@ -12,7 +12,7 @@ from girginosvm.core.units import MIB
 from girginosvm.features.image import service as images
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm import tasks
-from girginosvm.features.vm.capacity import require_capacity
+from girginosvm.features.vm.capacity import require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.rows import check_name_free
@@ -111,8 +111,9 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         self._set_labels(tx, row)
         text = event_text("vm.changed", name=row["name"], what=", ".join(self.changes()))
         tx.event("vm.changed", "vm", self.vm, text, **{name: str(getattr(self, name)) for name in self.changes()})
+        needed_restart = bool(tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,)))
         if is_label:
-            return VmChanged(self.vm, restart_needed=False)
+            return VmChanged(self.vm, needed_restart)
         before, options = get_options(tx, self.vm), self._options(tx, row)
         # A VM whose creation has failed can be made smaller.
         if options != before or row["adopted"]:
@@ -122,6 +123,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             "memory_bytes": self.memory_mb * MIB if self.memory_mb else row["memory_bytes"],
             "firmware": self.firmware or row["firmware"],
         }
+        require_cpus(tx, row, self.vcpu or 0)
         require_capacity(tx, row, memory_bytes=size["memory_bytes"] - row["memory_bytes"], firmware=self.firmware or "")
         needs_restart = tasks.has_guest(tx, self.vm) and (
             any(row[name] != value for name, value in size.items())
@@ -132,7 +134,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             operation = set_desired(tx, row, ApplyOptions.kind, power=tasks.kept_power(tx, row), **size)
         if options != before:
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
-        return VmChanged(self.vm, needs_restart, operation)
+        return VmChanged(self.vm, needs_restart or needed_restart, operation)
 
     def _set_labels(self, tx: Tx, row: Row) -> None:
         if self.name not in (None, row["name"]):

@@ -23,11 +23,11 @@ Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", un
 Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
 
 
-def get_changeable_vm(tx: Tx, vm: str) -> Row:
-    """The row of a VM whose disks can be changed."""
+def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Row:
+    """The row of a VM whose disks can be changed. ``what`` continues "the VM cannot"."""
     row = tasks.get_own_vm(tx, vm)
-    replicas.require_local_disks(tx, row, "get other disks")
-    require_no_snapshots(tx, row, "get other disks")
+    replicas.require_local_disks(tx, row, what)
+    require_no_snapshots(tx, row, what)
     return row
 
 

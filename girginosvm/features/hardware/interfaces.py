@@ -6,6 +6,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, VmRef, field
 from girginosvm.core.messages import event_text
+from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
@@ -70,6 +71,7 @@ class AddInterface(Command, frozen=True, kw_only=True):
                 name = networks.get_network(tx, self.network)["name"]
                 detail = f"node {nodes.node_name(tx, node)} does not have network {name}"
                 raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
+        firewalls.require_chosen_policy(tx, row, self.network)
         addresses = {"address": self.address, "address6": self.address6}
         nic = networks.lease(tx, self.network, vm=self.vm, nic=number, project=row["project"], **addresses)
         tap = tap_name(self.vm, number)

@@ -36,7 +36,7 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             "migration-unsupported",
             f"cannot migrate VM {row['name']}: it was adopted, and its disks are outside all storage pools",
         )
-    require_no_snapshots(db, row, "be moved")
+    require_no_snapshots(db, row, "be moved or replicated")
     if get_options(db, row["id"]).iso:
         hint = f'girginosvm vm set {row["name"]} --iso ""'
         raise Conflict("migration-unsupported", f"cannot move VM {row['name']}: it has an ISO image", hint=hint)

@@ -57,11 +57,15 @@ def define_network(command: AddNetwork, version: int) -> Row:
     return row | {"dns": msgspec.json.encode(command.dns).decode(), "firewall": firewall}
 
 
+def is_public(prefix: str) -> bool:
+    """Whether these addresses can exist only once in the world."""
+    return not any(map(parse_prefix(prefix).overlaps, _PRIVATE))
+
+
 def default_preset(row: Row) -> str:
     """Public networks are locked. Those that release 0.1.0 could create stay open, so that scripts keep working."""
-    is_public = any(not any(map(net.overlaps, _PRIVATE)) for net in map(parse_prefix, prefixes(row)))
     is_new = row["kind"] == "routed" or (row["kind"] == "bridge" and (row["vlan"] or row["cidr6"]))
-    return "locked" if is_public and is_new else "open"
+    return "locked" if is_new and any(map(is_public, prefixes(row))) else "open"
 
 
 def prefixes(row: Row) -> tuple[str, ...]:

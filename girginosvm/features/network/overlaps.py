@@ -11,7 +11,7 @@ import msgspec
 from girginosvm.core.errors import Conflict
 from girginosvm.core.host_port import is_host_port, parse_host_port
 from girginosvm.core.networks import parse_network, reserved_reason
-from girginosvm.features.network.definition import LATER_COLUMNS, prefixes
+from girginosvm.features.network.definition import LATER_COLUMNS, is_public, prefixes
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -40,7 +40,7 @@ def find_overlap(db: Reader | Tx, row: Row, others: tuple[Row, ...] = ()) -> str
     """Why a network cannot be in this cluster; empty when it can. ``others`` are created together with it.
 
     Addresses that nodes route to a bridge must not belong to anything else that they have to reach. Bridged networks
-    may overlap each other, and VPCs everything.
+    may overlap each other, except for the public addresses of a VLAN. VPCs may overlap everything.
     """
     if row["kind"] == "vpc":
         return ""
@@ -51,10 +51,10 @@ def find_overlap(db: Reader | Tx, row: Row, others: tuple[Row, ...] = ()) -> str
     for other in (LATER_COLUMNS | other for other in (*rows, *others) if other["kind"] != "vpc"):
         if row["vlan"] and row["vlan"] == other["vlan"]:
             return f"network {other['name']} has VLAN {row['vlan']}"
-        if row["kind"] in _ROUTED_KINDS or other["kind"] in _ROUTED_KINDS:
-            for net, taken in itertools.product(own, map(ipaddress.ip_network, prefixes(other))):
-                if net.overlaps(taken):
-                    return f"{net} overlaps {taken} of network {other['name']}"
+        is_routed = row["kind"] in _ROUTED_KINDS or other["kind"] in _ROUTED_KINDS
+        for net, taken in itertools.product(own, map(ipaddress.ip_network, prefixes(other))):
+            if net.overlaps(taken) and (is_routed or ((row["vlan"] or other["vlan"]) and is_public(str(net)))):
+                return f"{net} overlaps {taken} of network {other['name']}"
     for (address, name), net in itertools.product(node_addresses(db).items(), own):
         if row["kind"] in _ROUTED_KINDS and ipaddress.IPv4Address(address) in net:
             return f"{net} includes {ipaddress.IPv4Address(address)}, the address of node {name}"

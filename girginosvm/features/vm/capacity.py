@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.core.errors import Conflict, ResourceExhausted
+from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
 from girginosvm.core.units import format_size
 from girginosvm.features.node import service as nodes
 from girginosvm.features.storage import service as storage
@@ -33,3 +33,11 @@ def require_capacity(tx: Tx, vm: Row, *, memory_bytes: int, firmware: str) -> No
         raise ResourceExhausted("memory-short", detail, hint=hint)
     if firmware and node["firmwares"] not in ("", "[]") and firmware not in node["firmwares"]:
         raise Conflict("firmware-missing", f"node {node['name']} does not have the firmware {firmware}")
+
+
+def require_cpus(tx: Tx, vm: Row, vcpu: int) -> None:
+    """Refuse to give a VM more vCPUs than its host has processors: such a guest is slower, or does not boot."""
+    node = nodes.get_node(tx, vm["node"])
+    if vcpu > max(vm["vcpu"], node["cpus"]):
+        detail = f"node {node['name']} has {node['cpus']} processors, too few for a VM with {vcpu} vCPUs"
+        raise Invalid("body-invalid", detail, errors=(FieldError("/vcpu", detail),))

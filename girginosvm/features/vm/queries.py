@@ -41,7 +41,7 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS 
   ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '') AS addresses,
   ifnull((SELECT group_concat(mac, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id), '') AS macs,
   ifnull((SELECT network.name FROM vm_nic JOIN network ON network.id = vm_nic.network
-    WHERE vm_nic.vm = vm.id AND vm_nic.n = 0), '') AS network,
+    WHERE vm_nic.vm = vm.id ORDER BY vm_nic.n LIMIT 1), '') AS network,
   replace(replace(trim(vm.tags, '[]'), '"', ''), ',', ' ') AS tags, vm.external_id,
   ifnull((SELECT image.name FROM image WHERE image.id = vm.image), vm.image_name) AS image,
   vm.firmware, ifnull(found.acceleration, '') AS acceleration,

@@ -107,6 +107,7 @@ async def convert_to_qcow2(path: Path, kind: str, max_bytes: int) -> None:
     source_format, target = "raw" if kind == "iso" else kind, _temporary(path)
     try:
         await _require_single_file(path, source_format)
+        await _require_complete(path, kind)
         arguments = ("convert", "-t", "writeback", "-f", source_format, "-O", "qcow2", str(path), str(target))
         await qemu_img.qemu_img(*arguments, writes_bytes=max_bytes, timeout_s=_TIMEOUT_S)
         os.replace(target, path)
@@ -129,6 +130,33 @@ async def _require_single_file(path: Path, source_format: str) -> None:
         raise unsafe_image_error("the image refers to other files; export it as one file, without snapshots")
     if not 0 < facts["virtual-size"] <= MAX_VIRTUAL:
         raise unsafe_image_error(f"invalid disk size of {facts['virtual-size']:,} bytes")
+
+
+async def _require_complete(path: Path, kind: str) -> None:
+    """qemu-img would convert the missing end of a file to zeros."""
+    if kind in ("vmdk", "vdi", "vhdx"):
+        await qemu_img.check(path, kind)
+    if (missing := _needed_bytes(path, kind) - path.stat().st_size) > 0:
+        raise unsafe_image_error(f"the file is incomplete: at least {missing:,} bytes are missing at its end")
+
+
+def _needed_bytes(path: Path, kind: str) -> int:
+    """The size that a file has according to its header or its partition table."""
+    with open(path, "rb") as file:
+        head = file.read(0x8800).ljust(0x8800, b"\0")
+    if kind == "iso":
+        return int(struct.unpack_from("<I", head, 0x8050)[0] * 2048)
+    if kind == "vdi":
+        first_block, block_bytes, blocks = struct.unpack_from("<I28xI8xI", head, 0x158)
+        return int(first_block + blocks * block_bytes)
+    if kind != "raw":
+        return 0
+    if head.startswith(b"EFI PART", 512):
+        return int((struct.unpack_from("<Q", head, 512 + 32)[0] + 1) * 512)  # the sector of the second header
+    partitions = struct.iter_unpack("<B3xB3xII", head[446:510])
+    return max(
+        (512 * (first + count) for flag, used, first, count in partitions if used and flag in (0, 128)), default=0
+    )
 
 
 def _vmdk_capacity(path: Path) -> int:

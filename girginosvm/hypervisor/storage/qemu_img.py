@@ -104,13 +104,15 @@ async def list_snapshots(path: str) -> list[str]:
     return [snapshot["name"] for snapshot in (await describe(path, "qcow2")).get("snapshots", ())]
 
 
-async def check(path: Path) -> None:
-    """Raise Invalid ``image-unsafe`` when the tables of a qcow2 file are inconsistent or cannot be read within the
+async def check(path: Path, disk_format: str = "qcow2") -> None:
+    """Raise Invalid ``image-unsafe`` when the tables of a file are inconsistent or cannot be read within the
     limits, HostError ``program-timeout`` when the time is not enough. Leaked clusters only waste space and are
     accepted."""
-    result = await _run_limited("check", "-q", "-f", "qcow2", str(path), timeout_s=_CHECK_TIMEOUT_S, writes_bytes=MIB)
+    result = await _run_limited(
+        "check", "-q", "-f", disk_format, str(path), timeout_s=_CHECK_TIMEOUT_S, writes_bytes=MIB
+    )
     if result.code == _CORRUPT:
-        raise Invalid("image-unsafe", "the image is corrupt (according to qemu-img check)")
+        raise Invalid("image-unsafe", "the image is corrupt or incomplete (according to qemu-img check)")
     if result.code not in _USABLE:
         output = (
             result.err.strip().replace(str(path), "the image")[-500:] or f"qemu-img failed with exit code {result.code}"

@@ -23,6 +23,7 @@ async def test_node_finds_image_with_settings_from_the_old_catalogue(run_cli, tm
     found = await find_image(str(mirror), "debian-12", trust_key=str(tmp_path / "mirror.pub"), insecure=False)
     assert (found.signed, found.image.firmware, found.image.virtual_size) == (True, "uefi", 128 << 20)
     assert (tmp_path / "mirror.key").stat().st_mode & 0o777 == 0o600
+    assert "would refuse a new key" in run_cli([*command[:-1], str(tmp_path / "miror.key")]).stderr
     assert "must not be in the directory" in run_cli([*command[:-1], str(mirror / "key")]).stderr
 
 

@@ -154,6 +154,8 @@ def test_mime_message_keeps_parts_and_encoding() -> None:
         ("#cloud-config\nusers:\n- {name: a, ssh_authorized_keys: ssh-rsa AAAA}\n", "a line of its SSH keys"),
         ("#cloud-config\nrun_cmd: [a]\n", "unknown setting 'run_cmd'; did you mean runcmd"),
         ("#cloud-config\nssh_authorized_key: a\n", "did you mean ssh_authorized_keys"),
+        ("#cloud-config\nssh_authorised_keys: [a]\n", "did you mean ssh_authorized_keys"),
+        ("#cloud-config\npackges: [a]\n", "did you mean packages"),
     ],
 )
 def test_ignored_user_data_is_refused_with_position(text: str, why: str) -> None:

@@ -4,10 +4,12 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.units import GIB
+from girginosvm.features.firewall.commands import SetPreset
 from girginosvm.features.guest.network_reset import ResetNetwork
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.load_desired import desired_vms
@@ -127,3 +129,15 @@ async def test_network_reset_boots_with_a_seed_that_has_no_user_data(harness):
     assert f"{vm}-1" in seed["meta-data"].decode()
     assert b'"cloud_final_modules": []' in seed["user-data"]
     assert events_of(harness, vm).count("started") == 2
+
+
+async def test_interface_in_a_locked_network_needs_a_chosen_firewall(harness):
+    vm = await running(harness, "web")
+    public = {"cidr": "203.0.113.8/29", "gateway": "203.0.113.9"}
+    network = harness.run(AddNetwork(name="public", bridge="br-a", vlan=4, **public))["network"]
+    with pytest.raises(Problem, match="overlaps"):
+        harness.run(AddNetwork(name="again", bridge="br-b", vlan=5, **public))
+    with pytest.raises(Problem, match="get the firewall locked"):
+        harness.run(AddInterface(vm=vm, network=network))
+    harness.run(SetPreset(vm=vm, name="open"))
+    assert await do(harness, AddInterface(vm=vm, network=network)) == "done"

@@ -17,7 +17,8 @@ _MAX_GZIP_BYTES: Final = MIB
 
 
 def is_secret(field: CommandField) -> bool:
-    return bool(field.get("secret") and not field.get("file")) or bool(field.get("sensitive"))
+    is_one_line = field.get("secret") == "seal" and not field.get("file")
+    return field.get("secret") == "hash" or is_one_line or bool(field.get("sensitive"))
 
 
 def converter(field: CommandField) -> Callable[[str], Any]:

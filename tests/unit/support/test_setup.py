@@ -37,17 +37,19 @@ NEEDED = (
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     """A checkout that is set up, and ``bin``, the only place where commands are found."""
-    for name in ("build/setup.sh", "requirements/dev.txt", "tests/panel/package-lock.json"):
+    scripts = ("build/setup.sh", "build/web/copy_libraries.sh", "requirements/dev.txt")
+    locks = ("build/web/package-lock.json", "tests/panel/package-lock.json")
+    for name in (*scripts, *locks):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(CHECKOUT / name, tmp_path / name)
-    for folder in ("bin", ".venv/bin", ".cache", "tests/panel/node_modules"):
+    for folder in ("bin", ".venv/bin", ".cache", "tests/panel/node_modules", "assets/web/vendor"):
         (tmp_path / folder).mkdir(parents=True)
     for tool in TOOLS:
         (tmp_path / "bin" / tool).symlink_to(shutil.which(tool) or tool)
     for name in (*(f"bin/{one}" for one in NEEDED), ".venv/bin/pytest", "bin/id"):
         (tmp_path / name).write_text("#!/bin/sh\necho 1000\n")
         (tmp_path / name).chmod(0o755)
-    parts = ("build/setup.sh", "requirements/dev.txt", "/etc/os-release", "tests/panel/package-lock.json")
+    parts = (*scripts, "/etc/os-release", *locks)
     stamp = hashlib.sha256(b"".join((tmp_path / part).read_bytes() for part in parts)).hexdigest()
     (tmp_path / ".cache/setup.stamp").write_text(stamp)
     return tmp_path
@@ -74,6 +76,7 @@ def test_setup_runs_again_after_removal(checkout: Path, gone: str) -> None:
     assert "needs root to install packages" in done.stderr
 
 
-def test_setup_runs_again_without_npm_modules(checkout: Path) -> None:
-    (checkout / "tests/panel/node_modules").rmdir()
+@pytest.mark.parametrize("folder", ["tests/panel/node_modules", "assets/web/vendor"])
+def test_setup_runs_again_without_npm_modules(checkout: Path, folder: str) -> None:
+    (checkout / folder).rmdir()
     assert "needs root to install packages" in set_up(checkout).stderr

@@ -212,6 +212,7 @@ def test_changed_bundle_is_refused(releases: tuple[Release, Release]) -> None:
 def test_killed_installation_is_continued(releases: tuple[Release, Release]) -> None:
     """Kills each run at the first step that no earlier run has reached. dnf is killed, too, while it runs a script."""
     seen: set[str] = set()
+    failures: list[list[str]] = []
     command = ("bash", "/root/install.sh", "--mode=center", "--node-name=n1", "--admin-password-file=-")
     with Host() as host:
         host.copy(releases[0].bundle)
@@ -246,6 +247,8 @@ def test_killed_installation_is_continued(releases: tuple[Release, Release]) -> 
                         break
             if run.returncode == 0:
                 break
+            failures += [] if run.returncode == -signal.SIGKILL else [lines[-1:]]
+            assert len(failures) < 10, failures
         assert len(seen) > 6
         assert len((host.files / "root/semodule-calls").read_text()) > 1
         assert [center["name"] for center in host.read("center", "status")] == ["n1"]

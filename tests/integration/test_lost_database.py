@@ -80,6 +80,12 @@ def delete_database_file(node: Node) -> None:
     (data_directory(node) / "db/state.db").unlink()
 
 
+def delete_database_with_wal(node: Node) -> None:
+    """Right after a snapshot, SQLite's write-ahead log may have the whole database."""
+    for file in (data_directory(node) / "db").glob("state.db*"):
+        file.unlink()
+
+
 def damage_database(node: Node) -> None:
     path = data_directory(node) / "db/state.db"
     path.write_bytes(b"no database at all\n" * 1000)
@@ -189,7 +195,7 @@ def test_state_fetch_survives_kill_at_every_step(cluster: tuple[str, list[Node]]
         node = nodes[2] if wait_for_voters(nodes[0], 3)["leader"] != "n3" else nodes[1]
         kills_before = node.killed.count("raft")
         node.pause()  # otherwise it may notice the loss, and recover, before the failpoint is armed
-        (damage_database if point in DATABASE_LOSS_FAILPOINTS else delete_database_file)(node)
+        (damage_database if point in DATABASE_LOSS_FAILPOINTS else delete_database_with_wal)(node)
         (node.root / "fuse").write_text(point)
         node.kill("raft")
         node.resume()

@@ -195,7 +195,9 @@ def test_state_fetch_survives_kill_at_every_step(cluster: tuple[str, list[Node]]
         node = nodes[2] if wait_for_voters(nodes[0], 3)["leader"] != "n3" else nodes[1]
         kills_before = node.killed.count("raft")
         node.pause()  # otherwise it may notice the loss, and recover, before the failpoint is armed
-        (damage_database if point in DATABASE_LOSS_FAILPOINTS else delete_database_with_wal)(node)
+        delete_database_with_wal(node)
+        if point in DATABASE_LOSS_FAILPOINTS:
+            damage_database(node)
         (node.root / "fuse").write_text(point)
         node.kill("raft")
         node.resume()

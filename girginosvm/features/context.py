@@ -81,6 +81,10 @@ class NodeContext:
         """The path of a VM's serial console log."""
         return self.settings.path("serial", f"{vm}.log")
 
+    def load_history_path(self, vm: str) -> Path:
+        """The path of the past load of a VM, or without one that of the host."""
+        return self.settings.path("metrics", vm or "host")
+
     def host_path(self, path: str) -> str:
         """The path of a pool or disk on the host. In test environments, directories are below another root."""
         return path_on_host(path, self.settings.root)

@@ -74,7 +74,10 @@ def is_member(center: Node, name: str) -> bool:
 
 
 def join(node: Node, center: Node, name: str, **options: Any) -> Any:
-    status, answer = request_join(node, center, create_join_token(center), **options)
+    for _ in range(3):  # after a removal, the CA may be replaced between the token and its use
+        status, answer = request_join(node, center, create_join_token(center), **options)
+        if answer.get("code") != "cluster-other":
+            break
     assert status == 202, answer
     center.wait_until(lambda: is_member(center, name), f"{name} to join")
     node.wait_for("/v1/membership", lambda status: status["cluster"] == answer["cluster"])

@@ -15,7 +15,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files, requests
 from girginosvm.features.metrics.prometheus import format_metrics
 from girginosvm.features.metrics.requests import LoadHistory, VmLoad, VmLoads
-from girginosvm.features.metrics.sampler import history_path, present_loads
+from girginosvm.features.metrics.sampler import present_loads
 from girginosvm.features.node.service import node_name
 from girginosvm.features.vm.queries import node_id_of
 from girginosvm.state.sqlite import Row
@@ -50,7 +50,7 @@ async def _own_vms(context: NodeContext) -> list[Row]:
 async def _node_history(context: NodeContext, request: requests.ShowNodeHistory, actor: Actor) -> LoadHistory:
     if request.node != context.node:
         return await _ask(context, request.node, f"metrics?range={request.range}&vm={request.vm}", actor, LoadHistory)
-    path, time_s = history_path(context, request.vm), context.clock.wall_ms() // 1000
+    path, time_s = context.load_history_path(request.vm), context.clock.wall_ms() // 1000
     return await asyncio.to_thread(history_files.read, path, time_s, request.range)
 
 

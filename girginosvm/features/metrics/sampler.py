@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
@@ -39,11 +38,6 @@ def _loads(old: _Sample, new: _Sample) -> dict[str, Load]:
     seconds = max(1, new.monotonic_ms - old.monotonic_ms) / 1000
     common = old.counters.keys() & new.counters.keys()
     return {key: load for key in common if (load := load_between(old.counters[key], new.counters[key], seconds))}
-
-
-def history_path(context: NodeContext, vm: str) -> Path:
-    """The file of a VM, or without one that of the host."""
-    return context.settings.path("metrics", vm or "host")
 
 
 def present_loads(context: NodeContext) -> dict[str, Load]:
@@ -94,10 +88,10 @@ class Sampler:
             self._store(loads, self._context.clock.wall_ms() // 1000)
 
     def _store(self, loads: dict[str, Load], time_s: int) -> None:
-        directory = history_path(self._context, "").parent
+        directory = self._context.load_history_path("").parent
         directory.mkdir(parents=True, exist_ok=True)
         for vm, load in loads.items():
-            history_files.append(history_path(self._context, vm), time_s, load)
+            history_files.append(self._context.load_history_path(vm), time_s, load)
         if self._pruned_day != time_s // 86_400:
             self._pruned_day = time_s // 86_400
             for file in directory.iterdir():

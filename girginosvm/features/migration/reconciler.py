@@ -454,6 +454,7 @@ class MigrationReconciler:
         if kind is not LeftoverKind.DISKS_REPLACED:
             await host.migrations.discard(vm, generation=row["generation"])
             await host.seeds.remove(str(self._context.seed_path(vm)))
+            self._context.load_history_path(vm).unlink(missing_ok=True)
             serial_log.remove(self._context.serial_log_path(vm))
         is_kept = kind is LeftoverKind.MOVED and bool(row["is_gone"])
         disks = msgspec.json.decode(row["disks"], type=tuple[LeftoverDisk, ...])

@@ -102,6 +102,7 @@ class StepRunner:
             await self._context.host.snapshots.delete(spec)
         await self._context.host.seeds.remove(str(self._context.seed_path(vm.id)))
         serial_log.remove(self._context.serial_log_path(vm.id))
+        self._context.load_history_path(vm.id).unlink(missing_ok=True)
         for kind in ("vnc", "serial"):  # QEMU leaves its sockets behind when it is killed
             self._context.settings.runtime_path("vm", f"{vm.id}.{kind}").unlink(missing_ok=True)
 

@@ -12,6 +12,7 @@ from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterfac
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
+from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.load_desired import desired_vms
 from girginosvm.features.vm.power import RebootVm, StopVm
 from girginosvm.features.vm.queries import ShowVm
@@ -141,3 +142,11 @@ async def test_interface_in_a_locked_network_needs_a_chosen_firewall(harness):
         harness.run(AddInterface(vm=vm, network=network))
     harness.run(SetPreset(vm=vm, name="open"))
     assert await do(harness, AddInterface(vm=vm, network=network)) == "done"
+
+
+async def test_past_load_is_deleted_with_its_vm(harness):
+    vm = await running(harness, "web")
+    path = harness.context.load_history_path(vm)
+    path.parent.mkdir(parents=True)
+    path.touch()
+    assert (await do(harness, DestroyVm(vm=vm, force=True)), path.exists()) == ("done", False)

@@ -34,7 +34,8 @@ async def _echo_ms(api: LocalApi, vm: str, *, direct: bool) -> list[float]:
     for _ in range(KEYS + 1):
         began = time.perf_counter()
         await channel.send(b"~")
-        await consoles.read_until(channel, b"~")
+        while b"~" not in (echo := await channel.receive()):  # at the end of a line, more follows the key
+            assert echo, "the console has ended"
         durations_ms.append(1000 * (time.perf_counter() - began))
     await channel.send(b"\x03")
     await channel.close()

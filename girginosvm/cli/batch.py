@@ -12,7 +12,7 @@ from girginosvm.cli import confirmation, remote
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation, translate_error
-from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, usage_error
+from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, error_from_response, usage_error
 from girginosvm.cli.output import Console
 from girginosvm.cli.progress import ProgressPrinter, check_operation, wait_for_operation
 
@@ -32,6 +32,18 @@ _STATES = (
 )
 # For a second word that was meant as something else than a VM: the option that it needs.
 _SECOND_WORDS = {"vm migrate": "--target", "vm snapshot create": "--name"}
+# The commands that the server carries out as one operation for many VMs.
+_BATCH_PATHS = {
+    "vm start": "/v1/batches/start",
+    "vm stop": "/v1/batches/stop",
+    "vm reboot": "/v1/batches/reboot",
+    "vm delete": "/v1/batches/delete",
+    "vm migrate": "/v1/batches/migrate",
+    "vm snapshot create": "/v1/batches/snapshot",
+}
+_MAX_BATCH_VMS = 1000
+# After these errors of a batch nothing was changed: a name is wrong, or the server is older.
+_REFUSED_FAMILIES = frozenset({"Invalid", "Missing", "Conflict", "Forbidden"})
 
 
 class _Task:
@@ -91,12 +103,13 @@ def execute_all(invocations: list[Invocation], client: Client, console: Console)
                 task.fail(refused[task.invocation])
     elif first.command["name"] in _SECOND_WORDS:
         _require_vms(invocations, client, console)
-    for task in tasks:
-        if task.error is None:
-            _send(task, client)
+    batches = _send_all([task for task in tasks if task.error is None], client)
     _wait(tasks, refused, client, console)
     if not first.is_table:
         console.print_result({"items": [task.result() for task in tasks]}, first)
+    elif any(task.exit_code or task.state == "running" for task in tasks):
+        for batch in batches:
+            console.print_message(f"All results: {console.prog} operation results {batch}")
     if any(task.error is None for task in tasks):
         remote.print_disk_hint(first, console)
     return next((task.exit_code for task in tasks if task.exit_code), 0)
@@ -114,6 +127,48 @@ def _require_vms(invocations: list[Invocation], client: Client, console: Console
             command = invocation.command["name"]
             hint = f"no VM was changed; did you mean: {console.prog} {command} VM {_SECOND_WORDS[command]} {name}"
             raise CliError(error.family, "vm-missing", error.detail, hint=hint) from error
+
+
+def _send_all(tasks: list[_Task], client: Client) -> list[str]:
+    """Send the requests, as batches where that is possible. Returns the operations of these."""
+    batches = []
+    for start in range(0, len(tasks), _MAX_BATCH_VMS):
+        part = tasks[start : start + _MAX_BATCH_VMS]
+        if batch := _send_batch(part, client):
+            batches.append(batch)
+        else:
+            for task in part:
+                _send(task, client)
+    return batches
+
+
+def _send_batch(tasks: list[_Task], client: Client) -> str:
+    """Returns its operation, or nothing if each VM needs a request of its own. That is so with ``--key``, which
+    applies to each VM: the command may be repeated with more of them."""
+    first = tasks[0].invocation
+    path = _BATCH_PATHS.get(first.command["name"])
+    if path is None or len(tasks) == 1 or first.options._key:
+        return ""
+    body = {**first.parameters, "vms": [task.invocation.values["vm"] for task in tasks]}
+    try:
+        batch = str(client.send("POST", path, body, *remote.idempotency(first)).value["operation"])
+    except CliError as error:
+        if error.family in _REFUSED_FAMILIES and error.code not in _FATAL_CODES:
+            return ""
+        if error.family == "Unknown":
+            error.hint = "before you repeat it, see whether it was accepted: girginosvm operation list"
+        raise
+    results = client.get(f"/v1/operations/{batch}/results").value["items"]
+    if len(results) < len(tasks):  # two names of one VM
+        by_id = {result["vm"]: result for result in results}
+        results = [by_id[client.get(task.invocation.fill_path("/v1/vms/{vm}")).value["id"]] for task in tasks]
+    for task, result in zip(tasks, results, strict=True):
+        if result["refusal"]:
+            task.fail(error_from_response(0, result["refusal"]))
+        else:
+            task.answer, task.state = {name: result[name] for name in ("vm", "operation", "node")}, "running"
+        task.answer["batch"] = batch
+    return batch
 
 
 def _send(task: _Task, client: Client) -> None:

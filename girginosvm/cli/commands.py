@@ -237,7 +237,8 @@ def translate_error(command: CliCommand, error: CliError, commands: Sequence[Cli
             f"{_option_name(command, fields[pointer], pointer)}: {detail}" for pointer, detail in error.field_errors
         ]
         error.detail, error.field_errors = "; ".join(details), ()
-        error.hint = f"{prog} {command['name']} --help"
+        if error.hint == f"girginosvm explain {error.code}":  # the server has sent none
+            error.hint = f"{prog} {command['name']} --help"
     elif error.code == "agent-unreachable" and command["name"] == "quorum":
         error.hint = (
             "VMs are not affected. To check both services: systemctl status girginosvm girginosvm-raft; "

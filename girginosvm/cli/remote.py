@@ -127,7 +127,7 @@ def send(invocation: Invocation, client: Client, *, can_server_wait: bool) -> tu
     Waiting on the server is faster, but a terminal shows the progress from the beginning, which needs polling.
     """
     command = invocation.command
-    key, reason = _idempotency(invocation)
+    key, reason = idempotency(invocation)
     send = partial(client.send, command["method"], invocation.path, invocation.parameters, key, reason)
     try:
         response = send(wait_s=_SERVER_WAIT_S if key and can_server_wait else 0)
@@ -196,7 +196,7 @@ def _with_given_names(answer: Any, invocation: Invocation) -> Any:
 
 def upload(invocation: Invocation, client: Client, console: Console) -> int:
     """Send a file and print the answer."""
-    key, reason = _idempotency(invocation)
+    key, reason = idempotency(invocation)
     path = invocation.options._file
     try:
         with open_upload(path) as file:
@@ -227,7 +227,7 @@ def print_stream(invocation: Invocation, client: Client, console: Console) -> in
     return 0
 
 
-def _idempotency(invocation: Invocation) -> tuple[str, str]:
+def idempotency(invocation: Invocation) -> tuple[str, str]:
     """Return the idempotency key and the reason of a change. Both are empty if the command does not support them."""
     if not invocation.command.get("idempotent"):
         return "", ""

@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.network_types import FirewallSpec
+from girginosvm.core.tuning_types import Tuning
 
 # The serial numbers of a VM's cloud-init seed and of its drive begin with these.
 SEED_SERIAL: Final = "cidata"
@@ -96,6 +97,9 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     limits: Limits = Limits()
     iso: str = ""  # path of the image in its drive, in qcow2 format; empty: it has no drive
     boots_iso: bool = False  # the firmware tries the drive before the disk
+    secure_boot: bool = False
+    tpm: bool = False
+    tuning: Tuning | None = None  # with dedicated cores
 
     @property
     def drives(self) -> tuple[DiskSpec, ...]:
@@ -156,6 +160,7 @@ class MigrationSpec(msgspec.Struct, frozen=True, kw_only=True):
     detect_zeroes: bool = False
     root: str = "/"
     target_root: str = "/"
+    tuning: Tuning | None = None  # on the target
 
 
 class DiskCopySpec(msgspec.Struct, frozen=True, kw_only=True):

@@ -52,6 +52,13 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # Memory that is never given to VMs, in MiB, and the share of each pool that stays free, in percent.
     reserve_memory_mb: Annotated[int, msgspec.Meta(ge=0, le=2**32)] = 512
     reserve_pool_percent: Annotated[int, msgspec.Meta(ge=0, le=90)] = 5
+    # Cores that stay with the host and with ordinary VMs, and the tuning of VMs with dedicated ones (VDS plans).
+    reserve_cores: Annotated[int, msgspec.Meta(ge=1, le=4096)] = 1
+    vds_hugepage_auto_mib: Annotated[int, msgspec.Meta(ge=0, le=2**32)] = 65_536
+    vds_numa_nodes_auto: Annotated[int, msgspec.Meta(ge=0, le=16)] = 2
+    vds_disk_io: Literal["auto", "io_uring", "native"] = "auto"
+    net_vhost: bool = True
+    net_rx_queue_size: Literal["256", "512", "1024"] = "1024"
     # Size of the journal's files, and the number of entries after which applied files are deleted.
     journal_segment_bytes: Annotated[int, msgspec.Meta(ge=4096, le=2**30)] = 16 * 1024 * 1024
     journal_compact_entries: Annotated[int, msgspec.Meta(ge=1, le=2**31)] = 20_000
@@ -88,16 +95,7 @@ _OTHER_VARIABLES: Final = frozenset({"API", "API_TOKEN", "API_CA", "SOCKET", "RO
 _FAILPOINT_PREFIX: Final = "POINTS_"
 # Documented variables of features that do not exist yet. They cause a warning instead of an error. Move them to
 # ``Settings`` with the feature.
-UNUSED_SETTINGS: Final = frozenset(
-    {
-        "center_public_url",
-        "vds_hugepage_auto_mib",
-        "vds_numa_nodes_auto",
-        "vds_disk_io",
-        "net_vhost",
-        "net_rx_queue_size",
-    }
-)
+UNUSED_SETTINGS: Final = frozenset({"center_public_url"})
 _BOOLEANS: Final = {
     "true": True,
     "yes": True,
@@ -109,7 +107,7 @@ _BOOLEANS: Final = {
     "0": False,
 }
 _HOST_NAME: Final = re.compile(r"([A-Za-z0-9-]+\.)*[A-Za-z0-9-]*[A-Za-z][A-Za-z0-9-]*")
-_SIZE_SUFFIXES: Final = ("_mb", "_bytes")
+_SIZE_SUFFIXES: Final = ("_mb", "_mib", "_bytes")
 _DURATIONS: Final = ("stale_after", "ha_flap_cooldown")  # in seconds
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
 
@@ -252,7 +250,7 @@ def _to_int(name: str, value: Any) -> int | None:
     if isinstance(value, str):
         try:
             if name.endswith(_SIZE_SUFFIXES):
-                return parse_size(value, MIB if name.endswith("_mb") else 1)
+                return parse_size(value, 1 if name.endswith("_bytes") else MIB)
             return parse_duration_s(value) if name in _DURATIONS else parse_whole_number(value)
         except ValueError:
             return None

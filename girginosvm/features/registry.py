@@ -6,6 +6,7 @@ from girginosvm.core.registry import Registry
 from girginosvm.features import (
     arpguard,
     auth,
+    batch,
     center,
     cluster,
     console,
@@ -24,12 +25,14 @@ from girginosvm.features import (
     network,
     node,
     operation,
+    pinning,
     replica,
     schedule,
     snapshot,
     storage,
     vm,
     vm_import,
+    vm_plan,
 )
 
 REGISTRY: Final = Registry(
@@ -44,6 +47,7 @@ REGISTRY: Final = Registry(
         network.MANIFEST,
         image.MANIFEST,
         vm.MANIFEST,
+        vm_plan.MANIFEST,
         console.MANIFEST,
         hardware.MANIFEST,
         snapshot.MANIFEST,
@@ -57,7 +61,9 @@ REGISTRY: Final = Registry(
         replica.MANIFEST,
         migration.MANIFEST,
         ha.MANIFEST,
+        pinning.MANIFEST,
         operation.MANIFEST,
+        batch.MANIFEST,
         event.MANIFEST,
         diagnostics.MANIFEST,
     ),

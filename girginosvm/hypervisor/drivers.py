@@ -33,6 +33,7 @@ from girginosvm.core.host_types import (
 )
 from girginosvm.core.leases import LeaseSpec, ObservedLease
 from girginosvm.core.network_types import Announcement, GatewayPin, PinViolation, RouterAdvertisement, RoutingSpec
+from girginosvm.core.tuning_types import HostCapabilities
 from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
 
 FetchInto = Callable[[Path, int], Awaitable[None]]
@@ -70,8 +71,8 @@ class Domains(Protocol):
         once, also across a crash. Returns what was used, or an empty string when the request was done before."""
         ...
 
-    async def undefine(self, vm: str, *, generation: int) -> None:
-        """Delete the definition and NVRAM of a stopped VM, if there is one. Refuses unmanaged domains."""
+    async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
+        """Delete definition, NVRAM and TPM state of a stopped VM, if there is one. Refuses unmanaged domains."""
         ...
 
     async def adopt(self, vm: str, *, generation: int) -> None:
@@ -386,6 +387,10 @@ class Facts(Protocol):
 
     async def observe(self) -> HostFacts:
         """Return the current facts. The acceleration probe runs once in the life of the process."""
+        ...
+
+    async def capabilities(self) -> HostCapabilities:
+        """Return the NUMA nodes, and what the host's QEMU supports."""
         ...
 
     def name_servers(self) -> tuple[str, ...]:

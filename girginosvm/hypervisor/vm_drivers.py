@@ -30,6 +30,10 @@ class Devices(Protocol):
         """Enlarge a file, also while the VM runs. Never shrinks it."""
         ...
 
+    async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
+        """Let a running VM use all processors of the host except ``cpus``, until it stops."""
+        ...
+
 
 class Snapshots(Protocol):
     """States of a VM to which it can return."""

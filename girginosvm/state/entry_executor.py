@@ -208,7 +208,15 @@ class EntryExecutor:
             level=self._level,
             node_tables=self._node_tables,
             raise_level=self._raise_level,
+            control=self._control_in_command,
         )
+
+    def _control_in_command(self, sql: str) -> None:
+        self._authorizer.in_command = False
+        try:
+            execute_control(self._db, sql)
+        finally:
+            self._authorizer.in_command = True
 
     def _raise_level(self, level: int, steps: Iterable[MigrationStep]) -> tuple[str, ...]:
         """Raise the level and migrate the tables together: commands of the new level need the new tables."""

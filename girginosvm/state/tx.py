@@ -13,6 +13,7 @@ import msgspec
 from girginosvm.core import ids
 from girginosvm.core.access import Actor
 from girginosvm.core.codec import Envelope
+from girginosvm.core.errors import Problem
 from girginosvm.state.sqlite import Row, fetch_all
 
 
@@ -49,11 +50,13 @@ class Tx:
         level: int,
         node_tables: tuple[str, ...] = (),
         raise_level: Callable[[int, Iterable[Any]], tuple[str, ...]],
+        control: Callable[[str], None],
     ) -> None:
         self._db = db
         self._envelope = envelope
         self._id_count = 0
         self._raise_level = raise_level
+        self._control = control
         self.level = level  # the active feature level
         self.index = index
         self.log_time_ms = at_ms
@@ -80,6 +83,20 @@ class Tx:
             yield
         finally:
             self._envelope = envelope
+
+    @contextmanager
+    def savepoint(self) -> Iterator[None]:
+        """Undo the rows and events of the block if it raises a ``Problem``, so that the command can continue."""
+        event_count = len(self.events)
+        self._control("SAVEPOINT part")
+        try:
+            yield
+        except Problem:
+            self._control("ROLLBACK TO part")
+            self._control("RELEASE part")
+            del self.events[event_count:]
+            raise
+        self._control("RELEASE part")
 
     @property
     def reason(self) -> str:

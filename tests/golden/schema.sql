@@ -1,6 +1,21 @@
 CREATE TABLE announcement (
   vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER batch_ended AFTER UPDATE OF state ON batch_result
+WHEN NOT EXISTS (SELECT 1 FROM batch_result WHERE batch = new.batch AND state = 'running') BEGIN
+  UPDATE operation SET (state, step, problem_code, problem) = (
+    SELECT iif(failed, 'failed', 'done'), iif(failed, 'failed', 'done'), iif(failed, 'batch-failed', ''),
+      iif(failed, failed || ' of ' || total || ' VMs failed', '')
+    FROM (SELECT sum(state = 'failed') AS failed, count(*) AS total FROM batch_result WHERE batch = new.batch)
+  ), finished_at_ms = new.finished_at_ms WHERE id = new.batch AND state = 'running';
+END;
+CREATE TABLE batch_result (
+  batch TEXT NOT NULL, n INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, operation TEXT NOT NULL,
+  node TEXT NOT NULL, state TEXT NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL, refusal TEXT NOT NULL,
+  finished_at_ms INTEGER, PRIMARY KEY (batch, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX batch_result_operation ON batch_result (operation);
+CREATE INDEX batch_result_state ON batch_result (batch, state);
 CREATE TABLE ca (
   generation INTEGER PRIMARY KEY, certificate TEXT NOT NULL, sealed_key TEXT NOT NULL, sealed_cluster_key TEXT NOT NULL,
   phase TEXT NOT NULL CHECK (phase IN ('offered', 'used', 'old')), born_index INTEGER NOT NULL, at_ms INTEGER NOT NULL
@@ -160,6 +175,9 @@ CREATE TABLE node (
   acceleration_reason TEXT NOT NULL, firmwares TEXT NOT NULL, addresses TEXT NOT NULL, reported_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE node_away (node TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE node_capability (
+  node TEXT PRIMARY KEY, capabilities TEXT NOT NULL, huge_bytes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE node_cordon (
   node TEXT NOT NULL, holder TEXT NOT NULL CHECK (holder IN ('person', 'maintenance', 'drain')), why TEXT NOT NULL,
   actor TEXT NOT NULL, at_ms INTEGER NOT NULL, moves_vms INTEGER NOT NULL DEFAULT 0, PRIMARY KEY (node, holder)
@@ -171,6 +189,13 @@ CREATE TABLE node_load (
 CREATE TABLE node_release (
   node TEXT PRIMARY KEY, release TEXT NOT NULL, level INTEGER NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER batch_deleted AFTER DELETE ON operation WHEN old.noun = 'batch' BEGIN
+  DELETE FROM batch_result WHERE batch = old.id;
+END;
+CREATE TRIGGER batch_vm_ended AFTER UPDATE OF state ON operation WHEN new.noun = 'vm' BEGIN
+  UPDATE batch_result SET state = new.state, problem_code = new.problem_code, problem = new.problem,
+    finished_at_ms = new.finished_at_ms WHERE operation = new.id;
+END;
 CREATE TABLE operation (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, noun TEXT NOT NULL,
   subject_id TEXT NOT NULL, subject_name TEXT NOT NULL, node TEXT NOT NULL, generation INTEGER NOT NULL,
@@ -194,6 +219,10 @@ CREATE TABLE pin_violation (
 CREATE TABLE placement (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, generation INTEGER NOT NULL, reasons TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE plan (
+  name TEXT PRIMARY KEY, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL, disk_gb INTEGER NOT NULL,
+  disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE "pool" (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, path TEXT NOT NULL,
   reserve_percent INTEGER NOT NULL
@@ -206,6 +235,10 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER pinning_replica_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
+    UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);
+END;
 CREATE TRIGGER replica_added AFTER INSERT ON replica WHEN new.booked = 1 BEGIN
   INSERT INTO pool_load SELECT pool, new.node, sum(size_bytes) FROM replica_disk WHERE vm = new.vm GROUP BY pool
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -330,6 +363,9 @@ END;
 CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
   DELETE FROM vm_migration WHERE vm = old.id;
 END;
+CREATE TRIGGER pinning_vm_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM vm_pinning WHERE vm = old.id;
+END;
 CREATE TRIGGER replicated_vm_deleted AFTER DELETE ON vm BEGIN
   UPDATE replica SET removing = 1, keeps = 1 WHERE vm = old.id AND removing = 0;
 END;
@@ -437,6 +473,10 @@ CREATE TRIGGER migration_released AFTER DELETE ON vm_migration BEGIN
     WHERE node = old.target;
   UPDATE pool_load SET booked_bytes = booked_bytes - old.disk_bytes WHERE pool = old.pool AND node = old.target;
 END;
+CREATE TRIGGER pinning_migration_ended AFTER DELETE ON vm_migration BEGIN
+  DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
+    UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);
+END;
 CREATE TABLE vm_migration (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, source TEXT NOT NULL, target TEXT NOT NULL,
   state TEXT NOT NULL CHECK (state IN ('preparing', 'copying')), pool TEXT NOT NULL, port INTEGER NOT NULL,
@@ -449,6 +489,11 @@ CREATE TABLE vm_nic (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_nic_network ON vm_nic (network);
 CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_pinning (
+  vm TEXT NOT NULL, node TEXT NOT NULL, pinning TEXT NOT NULL, memory_bytes INTEGER NOT NULL,
+  huge_bytes INTEGER NOT NULL, PRIMARY KEY (vm, node)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_pinning_node ON vm_pinning (node);
 CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL

@@ -19,7 +19,8 @@ from typing import Any
 from girginosvm.core.host_types import ObservedDomain, PowerState
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.storage.commands import AddPool, RemovePool
-from girginosvm.features.vm.commands import AdoptVm, CreateVm, DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.hypervisor.drivers import Bridges, Domains, PacketFilter, Volumes
 from girginosvm.hypervisor.failpoints import failpoint_names

@@ -45,7 +45,8 @@ from girginosvm.features.storage.commands import (
     ReportDisk,
     ReportPool,
 )
-from girginosvm.features.vm.commands import AdoptVm, CreateVm, DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.features.vm.queries import ShowVm
@@ -54,6 +55,7 @@ from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
+from tests.support.recorded_plans import record_plans
 from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_vm_changes import record_vm_changes
 
@@ -76,6 +78,7 @@ def record_log(engine: Engine) -> None:
         record_migrations,
         record_unmanaged_vms,
         record_vm_changes,
+        record_plans,
         record_users,
         record_members,
         record_centers,

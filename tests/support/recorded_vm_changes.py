@@ -34,43 +34,43 @@ def record_vm_changes(log: LogRecorder) -> None:
         "vm"
     ]
     log.expect_refusal("vm-busy", AddDisk(vm=vm, size_gb=1))
-    _settle(log, vm)
+    settle(log, vm)
     log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="serial"))
     log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="vnc"))
     for record in (_record_settings, _record_devices, _record_repairs, _record_snapshots, _record_schedules):
         record(log, vm)
     for each in (vm, log.id("vm", "copy"), log.id("vm", "half")):
         log.run(DestroyVm(vm=each, force=True, purge=True))
-        _settle(log, each, "gone")
+        settle(log, each, "gone")
     for disk in log.engine.rows("SELECT id FROM disk_kept WHERE vm_name = 'renamed' ORDER BY id"):
         log.run(ReportDisk(disk=disk["id"], node=NODE))
     log.run(RemoveImage(image=log.id("image", "rescue")))
 
 
-def _settle(log: LogRecorder, vm: str, state: str = "running", **fields: Any) -> None:
+def settle(log: LogRecorder, vm: str, state: str = "running", **fields: Any) -> None:
     (row,) = log.engine.rows("SELECT generation, reboots FROM vm WHERE id = ?", vm)
     log.report_vm(vm, state, observed_generation=row["generation"], reboots=row["reboots"], agent=True, **fields)
 
 
-def _end_task(log: LogRecorder, vm: str, **outcome: Any) -> None:
+def end_task(log: LogRecorder, vm: str, **outcome: Any) -> None:
     (task,) = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)
     begin = ReportTask(vm=vm, node=NODE, task=task["created_index"])
     log.run(begin)
     log.run(ReportTask(vm=vm, node=NODE, task=task["created_index"], **outcome or {"result": SNAPSHOT}))
     log.expect_refusal("generation-stale", begin)
-    _settle(log, vm)
+    settle(log, vm)
 
 
 def _do(log: LogRecorder, command: Command, **outcome: Any) -> None:
     log.run(command)
-    _end_task(log, command.vm, **outcome)
+    end_task(log, command.vm, **outcome)
 
 
 def _record_settings(log: LogRecorder, vm: str) -> None:
     log.run(ChangeVm(vm=vm, name="renamed", tags=("a",), notes="note"))
     log.expect_refusal("memory-short", ChangeVm(vm=vm, memory_mb=1024 * 1024))
     log.run(ChangeVm(vm=vm, vcpu=2, memory_mb=512))
-    _settle(log, vm, lacks="size")
+    settle(log, vm, lacks="size")
     log.expect_refusal("iso-missing", ChangeVm(vm=vm, iso=log.id("image", "tiny")))
     facts = {"source": "upload", "sha256": "0" * 64, "size_bytes": 1, "virtual_bytes": 1, "format": "qcow2"}
     iso = log.run(RecordImage(name="rescue", node=NODE, state="ready", iso=True, **facts))["image"]
@@ -120,7 +120,7 @@ def _record_schedules(log: LogRecorder, vm: str) -> None:
         log.advance_time(60_000)
         assert [log.run(run)["result"] for _ in range(2)] == ["done", "not-due"]
         for _ in range(tasks):
-            _end_task(log, vm)
+            end_task(log, vm)
     _do(log, CreateSnapshot(vm=vm, name=_name_of_next_snapshot(log)))
     assert log.run(run)["result"] == "refused"
     log.advance_time(3_600_000)

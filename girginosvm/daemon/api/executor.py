@@ -288,25 +288,29 @@ class Executor:
         return tuple(reader.row_version(table, column, row_key) for table, column in query.etag_rows)
 
     def _resolve_names(self, request: Any, reader: Reader) -> Any:
-        changes: dict[str, str] = {}
+        changes: dict[str, str | tuple[str, ...]] = {}
         kind: type[Request] = type(request)
         for name, resource in _fields_with("ref", kind):
             value = getattr(request, name)
-            if not value:
-                continue
-            resolve = self._registry.resolvers[resource]
-            action = type(request).action
-            deletes = action.destructive or (action.method == "DELETE" and action.path.endswith("}"))
-            resource_id = resolve(reader, value) or resolve(reader, normalize_id(value))
-            if resource_id is None and (objects := self._registry.object_names.get(resource)):
-                resource_id = find_by_id_prefix(reader, resource, objects, value, deletes=deletes)
-            if resource_id is None:
-                detail = f"{'VM' if resource == 'vm' else resource} {value!r} does not exist"
-                if deletes and is_too_short_to_delete(value):
-                    detail += "; to delete by id, give at least 8 characters"
-                raise NotFound(f"{resource}-missing", detail, errors=(FieldError(f"/{name}", detail),))
-            changes[name] = resource_id
+            if isinstance(value, tuple):
+                changes[name] = tuple(self._find_id(kind, name, resource, text, reader) for text in value)
+            elif value:
+                changes[name] = self._find_id(kind, name, resource, value, reader)
         return msgspec.structs.replace(request, **changes) if changes else request
+
+    def _find_id(self, kind: type[Request], name: str, resource: str, text: str, reader: Reader) -> str:
+        """``name`` is that of the field."""
+        resolve, action = self._registry.resolvers[resource], kind.action
+        deletes = action.destructive or (action.method == "DELETE" and action.path.endswith("}"))
+        resource_id = resolve(reader, text) or resolve(reader, normalize_id(text))
+        if resource_id is None and (objects := self._registry.object_names.get(resource)):
+            resource_id = find_by_id_prefix(reader, resource, objects, text, deletes=deletes)
+        if resource_id is None:
+            detail = f"{'VM' if resource == 'vm' else resource} {text!r} does not exist"
+            if deletes and is_too_short_to_delete(text):
+                detail += "; to delete by id, give at least 8 characters"
+            raise NotFound(f"{resource}-missing", detail, errors=(FieldError(f"/{name}", detail),))
+        return resource_id
 
 
 def _reject_nul(command: Command) -> None:

@@ -17,6 +17,7 @@ from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
 from girginosvm.features.vm.options import get_options, store_options
+from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -84,6 +85,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         size_bytes, firmware = max(old["size_bytes"], images.min_disk_gb(image) * GIB), image["firmware"]
         require_space(tx, row["node"], old["pool"], size_bytes)
         require_capacity(tx, row, memory_bytes=0, firmware=firmware)
+        require_uefi(firmware or row["firmware"], get_options(tx, self.vm))
         images.request_copy(tx, image["id"], row["node"])
         task = RebuildTask(
             path=target_path(

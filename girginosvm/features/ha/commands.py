@@ -15,6 +15,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -69,6 +70,9 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         if replicas.replica_nodes(tx, self.vm) == (row["node"],):
             return self._add_copy(tx, row)
         replicas.require_no_replicas(tx, row)
+        if get_options(tx, self.vm).tpm:
+            detail = f"cannot replicate VM {row['name']}: after a failover it would lack the keys in its TPM"
+            raise Conflict("tpm-not-replicated", detail)
         if self.target == row["node"]:
             name = nodes.node_name(tx, row["node"])
             raise Conflict("same-node", f"VM {row['name']} is on node {name}; the second copy needs another node")

@@ -8,15 +8,17 @@ from girginosvm.core.errors import NotFound
 from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.policy import has_enough_nodes
 from girginosvm.features.migration.start import address_conflict
+from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 FLAP_WINDOW_MS: Final = 3_600_000
 _RATE_WINDOW_MS: Final = 60_000
-# A guest that has shut itself down stays off, as it does on its own node.
-VMS_SQL: Final = """
-SELECT vm.id, vm.created_index, vm.name, vm.node, vm.memory_bytes, ifnull(node.name, vm.node) AS node_name,
+# A guest that has shut itself down stays off, as it does on its own node. Huge pages are booked on the standby node.
+VMS_SQL: Final = f"""
+SELECT vm.id, vm.created_index, vm.name, vm.node, ifnull(node.name, vm.node) AS node_name,
+  vm.memory_bytes - ifnull((SELECT huge_bytes FROM vm_pinning WHERE vm = vm.id AND node = r.node), 0) AS memory_bytes,
   ifnull(r.node, '') AS standby, ifnull(other.name, '') AS standby_name, s.vm IS NOT NULL AS replicated,
   ifnull(s.protected, 0) AS protected, ifnull(s.epoch, 0) AS epoch, ifnull(h.paused, 0) AS paused,
   ifnull(h.priority, 0) AS priority, ifnull(h.held_until_ms, 0) AS held_until_ms,
@@ -26,7 +28,8 @@ SELECT vm.id, vm.created_index, vm.name, vm.node, vm.memory_bytes, ifnull(node.n
   EXISTS (SELECT 1 FROM vm_migration WHERE vm = vm.id) AS migrating,
   vm.power = 'on' AND vm.doomed = '' AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id
     AND f.generation = vm.generation AND f.state = 'stopped' AND f.reason = 'shutdown') AS running,
-  ifnull(other.memory_bytes - other.reserve_bytes, 0) - ifnull(load.memory_bytes, 0) AS free_bytes
+  ifnull(other.memory_bytes - other.reserve_bytes, 0) - ifnull(load.memory_bytes, 0)
+    - ifnull((SELECT bytes FROM ({IDLE_HUGE_PAGES}) idle WHERE idle.node = r.node), 0) AS free_bytes
 FROM vm LEFT JOIN replica_set s ON s.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
 LEFT JOIN replica r ON r.vm = vm.id AND r.node <> vm.node AND r.removing = 0
 LEFT JOIN replica_found c ON c.vm = vm.id AND c.node = r.node

@@ -9,14 +9,18 @@ from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.messages import event_text
 from girginosvm.core.units import MIB
+from girginosvm.features.hardware.plan_change import rebook
 from girginosvm.features.image import service as images
+from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.capacity import require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.requirements import require_firmware, require_uefi
 from girginosvm.features.vm.rows import check_name_free
 from girginosvm.features.vm.service import get_vm, set_desired
+from girginosvm.features.vm_plan.service import Plan, get_plan
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
@@ -49,7 +53,7 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/settings",
     cli="vm set",
     permission="vm.change",
-    summary="Change the size, name, limits or ISO image of a VM",
+    summary="Change the size, name, firmware, limits or ISO image of a VM",
     audit="change VM {vm}",
     response=VmChanged,
     status=202,
@@ -62,10 +66,15 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
 )
 class ChangeVm(Command, frozen=True, kw_only=True):
     """What you leave out stays. A running guest gets other vCPUs, memory and firmware, a boot order and its first ISO
-    image with `vm reboot`, or at its next start; everything else at once."""
+    image with `vm reboot`, or at its next start; everything else at once. For dedicated cores, Secure Boot and the TPM
+    the VM has to be off."""
 
     vm: VmRef
     name: Annotated[Name | None, field("New name.")] = None
+    plan: Annotated[
+        Annotated[str, msgspec.Meta(max_length=63)] | None,
+        field('Plan that sets vCPUs, memory and limits, but not the disk; "": none.', resource="plan"),
+    ] = None
     vcpu: Annotated[Annotated[int, msgspec.Meta(ge=1, le=512)] | None, field("Number of virtual CPUs.")] = None
     memory_mb: Annotated[
         Annotated[int, msgspec.Meta(ge=64, le=16 * 1024 * 1024)] | None,
@@ -74,6 +83,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     firmware: Annotated[Literal["bios", "uefi"] | None, field("Firmware. The disk must be able to boot with it.")] = (
         None
     )
+    secure_boot: Annotated[bool | None, field("Boot only signed systems. A change resets the UEFI variables.")] = None
+    tpm: Annotated[bool | None, field("Whether it has a virtual TPM 2.0.")] = None
     tags: Annotated[
         Annotated[tuple[Tag, ...], msgspec.Meta(max_length=32)] | None,
         field('Tags, instead of the present ones; "": none.', flag="tag", separated=True),
@@ -114,27 +125,62 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         needed_restart = bool(tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,)))
         if is_label:
             return VmChanged(self.vm, needed_restart)
-        before, options = get_options(tx, self.vm), self._options(tx, row)
+        before, plan = get_options(tx, self.vm), get_plan(tx, self.plan) if self.plan else None
+        options = self._options(tx, row, plan)
         # A VM whose creation has failed can be made smaller.
-        if options != before or row["adopted"]:
+        if row["adopted"] or _live_part(options) != _live_part(before):
             tasks.get_own_vm(tx, self.vm)
-        size: dict[str, Any] = {
-            "vcpu": self.vcpu or row["vcpu"],
-            "memory_bytes": self.memory_mb * MIB if self.memory_mb else row["memory_bytes"],
-            "firmware": self.firmware or row["firmware"],
-        }
-        require_cpus(tx, row, self.vcpu or 0)
-        require_capacity(tx, row, memory_bytes=size["memory_bytes"] - row["memory_bytes"], firmware=self.firmware or "")
+        size = self._size(tx, row, plan, options)
+        is_resized = any(row[name] != value for name, value in size.items())
+        is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
         needs_restart = tasks.has_guest(tx, self.vm) and (
-            any(row[name] != value for name, value in size.items())
+            is_resized
             or (bool(options.iso), options.boots_iso) not in ((bool(before.iso), before.boots_iso), (False, False))
         )
+        if (stored := msgspec.structs.replace(options, **_live_part(before))) != before:
+            store_options(tx, self.vm, stored)
         operation = ""
-        if options == before or any(row[name] != value for name, value in size.items()):
+        if options == stored or is_resized or is_redefined:
             operation = set_desired(tx, row, ApplyOptions.kind, power=tasks.kept_power(tx, row), **size)
-        if options != before:
+        if options != stored:
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
         return VmChanged(self.vm, needs_restart or needed_restart, operation)
+
+    def _size(self, tx: Tx, row: Row, plan: Plan | None, options: VmOptions) -> dict[str, Any]:
+        """The new columns of the VM."""
+        vcpu = self.vcpu or row["vcpu"]
+        memory_bytes = self.memory_mb * MIB if self.memory_mb else row["memory_bytes"]
+        if plan:
+            plan.require_size(vcpu=self.vcpu, memory_mb=self.memory_mb)
+            vcpu, memory_bytes = plan.vcpu, plan.memory_mb * MIB
+        elif options.plan and (vcpu, memory_bytes) != (row["vcpu"], row["memory_bytes"]):
+            detail = f"VM {row['name']} has the size of its plan {options.plan}"
+            raise Invalid("body-invalid", detail, hint='choose another plan with --plan NAME, or add --plan ""')
+        firmware = self.firmware or row["firmware"]
+        require_uefi(firmware, options)
+        require_cpus(tx, row, vcpu)
+        require_capacity(tx, row, memory_bytes=0, firmware=self.firmware or "")
+        return {"vcpu": vcpu, "memory_bytes": memory_bytes, "firmware": firmware}
+
+    def _change_while_off(
+        self, tx: Tx, row: Row, plan: Plan | None, before: VmOptions, options: VmOptions, memory_bytes: int
+    ) -> bool:
+        """Book memory and cores, and check the firmware. Returns whether that is a change which no guest may outlive:
+        it would run on cores that belong to another VM by then."""
+        demand = plan.demand if plan else None
+        changes_cores = self.plan is not None and bool(demand or find_pinning(tx, self.vm, row["node"]))
+        changes_firmware = (options.secure_boot, options.tpm) != (before.secure_boot, before.tpm)
+        if (changes_cores or changes_firmware) and (tasks.has_guest(tx, self.vm) or tasks.kept_power(tx, row) == "on"):
+            what = "dedicated cores" if changes_cores else "Secure Boot and the TPM"
+            detail = f"cannot change {what} of VM {row['name']}: it is not off"
+            raise Conflict("vm-running", detail, hint=f"shut it down first: girginosvm vm stop {row['name']}")
+        if changes_cores:
+            rebook(tx, row, demand, memory_bytes)
+        else:
+            require_capacity(tx, row, memory_bytes=memory_bytes - row["memory_bytes"], firmware="")
+        if changes_firmware:
+            _require_firmware_on_all_nodes(tx, row, options)
+        return changes_cores or changes_firmware
 
     def _set_labels(self, tx: Tx, row: Row) -> None:
         if self.name not in (None, row["name"]):
@@ -147,7 +193,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             (self.name, tags, self.notes, self.external_id, self.vm),
         )
 
-    def _options(self, tx: Tx, row: Row) -> VmOptions:
+    def _options(self, tx: Tx, row: Row, plan: Plan | None) -> VmOptions:
         options = get_options(tx, self.vm)
         iso = options.iso if self.iso is None else self.iso
         if self.iso:
@@ -159,7 +205,20 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         limits = {name: value for name in _LIMITS if (value := getattr(self, name)) is not None}
         return msgspec.structs.replace(
             options,
-            limits=msgspec.structs.replace(options.limits, **limits),
+            **{name: value for name in ("plan", "secure_boot", "tpm") if (value := getattr(self, name)) is not None},
+            limits=msgspec.structs.replace((plan or options).limits, **limits),
             iso=iso,
             boots_iso=bool(iso) and (self.boot == "iso" if self.boot else options.boots_iso),
         )
+
+
+def _live_part(options: VmOptions) -> dict[str, Any]:
+    """The options that a task gives to the running guest."""
+    return {"limits": options.limits, "iso": options.iso, "boots_iso": options.boots_iso}
+
+
+def _require_firmware_on_all_nodes(tx: Tx, row: Row, options: VmOptions) -> None:
+    if options.tpm:
+        replicas.require_local_disks(tx, row, "have a TPM")
+    for node in (row["node"], *replicas.replica_nodes(tx, row["id"])):
+        require_firmware(tx, node, options)

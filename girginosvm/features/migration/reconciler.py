@@ -18,6 +18,7 @@ from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem,
 from girginosvm.core.host_port import parse_host_port
 from girginosvm.core.host_types import DiskCopySpec, DiskSpec, MigrationSpec, PowerState
 from girginosvm.core.pool_paths import path_on_host
+from girginosvm.core.tuning_types import Tuning
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
@@ -30,6 +31,7 @@ from girginosvm.features.migration.reports import (
 )
 from girginosvm.features.migration.serial_log_transfer import SerialLogReceiver, SerialLogSender
 from girginosvm.features.node import service as nodes
+from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready
 from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm import serial_log
@@ -342,10 +344,11 @@ class MigrationReconciler:
             raise _INTERRUPTED
         self._begun.add((vm_id, row["generation"]))
 
-        def load(reader: Reader) -> tuple[tuple[NewDisk, ...], str]:
-            return new_disks(reader, row, row["generation"]), api_address_of(reader, row["target"])
+        def load(reader: Reader) -> tuple[tuple[NewDisk, ...], str, Tuning | None]:
+            tuning = tunings_on(reader, row["target"]).get(vm_id)
+            return new_disks(reader, row, row["generation"]), api_address_of(reader, row["target"]), tuning
 
-        disks, address = await self._context.read(load)
+        disks, address, tuning = await self._context.read(load)
         spec = MigrationSpec(
             vm=vm_id,
             generation=row["generation"],
@@ -359,6 +362,7 @@ class MigrationReconciler:
             detect_zeroes=bool(row["detect_zeroes"]),
             root=str(self._context.settings.root),
             target_root=row["root"],
+            tuning=tuning,
         )
         await migrations.prepare_source(vm_id)
         sockets = migrations.sockets(vm_id, is_target=False)

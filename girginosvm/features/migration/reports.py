@@ -94,8 +94,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         new, used_replicas = new_disks(tx, migration, row["generation"]), replicas.uses_replicas(tx, self.vm)
         kind = LeftoverKind.DISKS_REPLACED if target == self.node else LeftoverKind.MOVED
         _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
-        tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))
         tx.execute("UPDATE vm SET node = ?, generation = ? WHERE id = ?", (target, generation, self.vm))
+        tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:
             is_whole = target == self.node or disk.format == "raw"
             tx.execute(

@@ -10,11 +10,13 @@ from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
+from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.requirements import with_requirements
 from girginosvm.features.vm.service import (
     OperationStarted,
     get_vm,
@@ -37,13 +39,14 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             f"cannot migrate VM {row['name']}: it was adopted, and its disks are outside all storage pools",
         )
     require_no_snapshots(db, row, "be moved or replicated")
-    if get_options(db, row["id"]).iso:
+    options = get_options(db, row["id"])
+    if options.iso:
         hint = f'girginosvm vm set {row["name"]} --iso ""'
         raise Conflict("migration-unsupported", f"cannot move VM {row['name']}: it has an ISO image", hint=hint)
     if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row["id"],)):
         detail = f"cannot move VM {row['name']}: it has new devices that need a restart"
         raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row['name']}")
-    return PlacementRequest(
+    request = PlacementRequest(
         memory_bytes=row["memory_bytes"],
         disk_bytes=sum(disk["size_bytes"] for disk in disks),
         pool=pool or disks[0]["pool"],
@@ -56,13 +59,17 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row["id"]))
         ),
     )
+    return with_requirements(db, request, options, pinnings.demand_of(db, row), row["id"])
 
 
 def choose_node(tx: Tx, row: Row, *, target: str = "", pool: str = "") -> PlacementResult:
-    """Choose another node that can take the VM with its disks. Raises the reason when there is none."""
+    """Choose another node that can take the VM with its disks, and book its dedicated cores there. Raises the reason
+    when there is none."""
     request = placement_request(tx, row, target=target, pool=pool)
     members = group_members_by_node(tx, row["project"], row["anti_affinity"])
-    return nodes.place(tx, request, storage.pool_capacity(tx, request.pool).nodes, members)
+    result = nodes.place(tx, request, storage.pool_capacity(tx, request.pool).nodes, members)
+    pinnings.book(tx, row["id"], result.node, pinnings.demand_of(tx, row))
+    return result
 
 
 def start_migration(

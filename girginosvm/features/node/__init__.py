@@ -36,6 +36,7 @@ MANIFEST: Final = Feature(
         "node_cordon",
         "node_domain",
         "node_away",
+        "node_capability",
     ),
     reconcilers=_reconcilers,
     event_messages={

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict, Forbidden, WrongNode
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host_types import HostFacts
 from girginosvm.core.messages import event_text
+from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
 from girginosvm.features.node.service import (
     cordon,
     get_node,
@@ -28,6 +29,7 @@ from girginosvm.state.tx import Tx
     summary="Report the hardware and software of a node",
     audit="report the facts of node {name}",
     response=dict[str, str],
+    levels=(1, 2),
 )
 class ReportNode(Command, frozen=True, kw_only=True):
     """Each node reports this for itself: at its start, after a change, and as a heartbeat."""
@@ -37,6 +39,7 @@ class ReportNode(Command, frozen=True, kw_only=True):
     facts: Annotated[HostFacts, field("Hardware and software of the host.")]
     reserve_bytes: Annotated[int, field("Memory that is reserved for the host.", ge=0)] = 0
     sequence: ReportNumber = 0
+    capabilities: Annotated[NodeCapabilities | None, field("NUMA nodes and settings for VDS plans.", since=2)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         require_own_node(tx, self.node)
@@ -67,6 +70,8 @@ class ReportNode(Command, frozen=True, kw_only=True):
             addresses=msgspec.json.encode(facts.addresses).decode(),
             reported_at_ms=tx.log_time_ms,
         )
+        if self.capabilities is not None:
+            store_capabilities(tx, self.node, self.capabilities)
         if before is None:
             tx.event(
                 "node.added",

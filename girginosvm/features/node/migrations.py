@@ -66,4 +66,13 @@ CREATE TABLE node_away (node TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT
     ),
     # Whether the running VMs move to other nodes as long as the cordon lasts.
     Migration(7, "ALTER TABLE node_cordon ADD COLUMN moves_vms INTEGER NOT NULL DEFAULT 0;\n", level=2),
+    Migration(
+        8,
+        """
+CREATE TABLE node_capability (
+  node TEXT PRIMARY KEY, capabilities TEXT NOT NULL, huge_bytes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=2,
+    ),
 )

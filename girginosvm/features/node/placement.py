@@ -35,6 +35,7 @@ FILTERS: Final = (
     "node-unheard",
     "firmware-missing",
     "network-unavailable",
+    "numa-node-full",
     "pool-unknown",
     "pool-faulty",
     "memory-short",
@@ -65,6 +66,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
     memory_bytes: int
     reserve_bytes: int = 0
     provisioned_bytes: int = 0
+    idle_huge_bytes: int = 0
     firmwares: tuple[str, ...] = ()
     unschedulable: PlacementMessage | None = None
     report_age_ms: int = 0
@@ -159,8 +161,8 @@ def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple
         return "pool-unknown", PlacementMessage("pool-unknown", {"pool": request.pool})
     if pool.problem:
         return "pool-faulty", PlacementMessage("pool-faulty", {"pool": request.pool, "why": pool.problem})
-    free = node.memory_bytes - node.reserve_bytes - node.provisioned_bytes
-    if request.memory_bytes > free:
+    free = node.memory_bytes - node.reserve_bytes - node.provisioned_bytes - node.idle_huge_bytes
+    if request.memory_bytes > free and node.id not in request.in_huge_pages:
         return "memory-short", PlacementMessage(
             "memory", {"free": format_size(max(free, 0)), "asked": format_size(request.memory_bytes)}
         )

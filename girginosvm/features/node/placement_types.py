@@ -27,7 +27,8 @@ class GroupMembers(msgspec.Struct, frozen=True):
 class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The VM to place. ``node`` is the id of the only allowed node, or empty. ``required``: the VM must not share a
     node with others of ``group``. ``leaves`` is the id of the node that it moves away from, or empty.
-    ``excluded`` has the nodes that lack something else, each with a code of ``FILTERS`` and the reason."""
+    ``excluded`` has the nodes that lack something else, each with a code of ``FILTERS`` and the reason. The
+    nodes ``in_huge_pages`` have its memory in huge pages."""
 
     memory_bytes: int
     disk_bytes: int
@@ -38,6 +39,7 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     required: bool = True
     leaves: str = ""
     excluded: dict[str, tuple[str, PlacementMessage]] = {}
+    in_huge_pages: frozenset[str] = frozenset()
 
 
 class CandidateResult(msgspec.Struct, frozen=True):

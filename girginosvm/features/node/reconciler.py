@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.units import MIB
 from girginosvm.features.context import NodeContext
+from girginosvm.features.node.capabilities import with_settings
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -49,6 +50,7 @@ class NodeReconciler:
             name=self._name,
             facts=facts,
             reserve_bytes=self._context.settings.reserve_memory_mb * MIB,
+            capabilities=with_settings(await self._context.host.facts.capabilities(), self._context.settings),
         )
         encoded = msgspec.msgpack.encode(report)
         if heartbeat_is_due or encoded != self._last_report:

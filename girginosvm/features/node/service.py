@@ -18,6 +18,7 @@ from girginosvm.core.errors import (
     WrongNode,
 )
 from girginosvm.core.messages import event_text
+from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement import (
     REPORT_TIMEOUT_MS,
@@ -290,7 +291,7 @@ def _candidates(
         "LEFT JOIN node_load load ON load.node = node.id LEFT JOIN node_domain ON node_domain.node = node.id "
         "LEFT JOIN node_away ON node_away.node = node.id ORDER BY node.id"
     )
-    no_members = GroupMembers()
+    no_members, idle_huge = GroupMembers(), idle_huge_bytes(db)
     return tuple(
         Candidate(
             id=row["id"],
@@ -299,6 +300,7 @@ def _candidates(
             memory_bytes=row["memory_bytes"],
             reserve_bytes=row["reserve_bytes"],
             provisioned_bytes=row["booked_bytes"],
+            idle_huge_bytes=idle_huge.get(row["id"], 0),
             firmwares=_TEXT_LIST.decode(row["firmwares"]),
             unschedulable=unschedulable.get(row["id"]),
             unreachable_ms=-1
@@ -327,7 +329,7 @@ def _placement_error(result: PlacementResult) -> Problem:
             return Unavailable("pool-unknown", detail, retry_after_s=2)
         case "pool-faulty":
             return HostError("pool-faulty", detail)
-        case "memory-short" | "pool-full":
+        case "memory-short" | "numa-node-full" | "pool-full":
             return ResourceExhausted(code, detail)
         case _:
             return Conflict(code, detail)

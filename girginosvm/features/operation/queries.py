@@ -23,7 +23,8 @@ _SHOWN_PROBLEMS: Final = {
 }
 
 
-def _shown_problem(text: str) -> str:
+def shown_problem(text: str) -> str:
+    """The text for users of a problem that a command has stored."""
     for stored, shown in _SHOWN_PROBLEMS.items():
         if text.startswith(stored):
             return shown + text.removeprefix(stored)
@@ -44,7 +45,7 @@ def to_response(row: dict[str, Any]) -> Operation:
         step=shown_text(row["step"], message),
         step_said=message,
         progress=None,
-        problem=ErrorInfo(row["problem_code"], _shown_problem(row["problem"])) if row["problem_code"] else None,
+        problem=ErrorInfo(row["problem_code"], shown_problem(row["problem"])) if row["problem_code"] else None,
         actor=row["actor"],
         created_at=rfc3339(row["created_at_ms"]),
         finished_at=rfc3339(row["finished_at_ms"]) if row["finished_at_ms"] is not None else None,

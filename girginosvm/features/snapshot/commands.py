@@ -2,10 +2,13 @@
 
 from typing import Annotated, Final
 
+import msgspec
+
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
 from girginosvm.core.messages import event_text
+from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.snapshot import service
 from girginosvm.features.snapshot.queries import SnapshotRef
 from girginosvm.features.storage import service as storage
@@ -30,7 +33,9 @@ def _hardware(tx: Tx, vm: Row) -> str:
     nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm["id"],))
     options = get_options(tx, vm["id"])
     parts = (vm["vcpu"], vm["memory_bytes"], vm["firmware"], options.iso, options.instance)
-    return " ".join(map(str, (*parts, *(f"{nic['mac']}={nic['address']}" for nic in nics))))
+    pinning = find_pinning(tx, vm["id"], vm["node"])  # libvirt would restore the guest on the cores that it had
+    rare = (options.secure_boot and "secure-boot", options.tpm and "tpm", pinning and msgspec.json.encode(pinning))
+    return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
 def _record(tx: Tx, kind: str, vm: Row, snapshot: str) -> None:

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.registry import Feature
 from girginosvm.features.vm import (
+    adoption,
     commands,
     desired_state,
     migrations,
@@ -46,7 +47,7 @@ MANIFEST: Final = Feature(
         power.StopVm,
         power.RebootVm,
         commands.DestroyVm,
-        commands.AdoptVm,
+        adoption.AdoptVm,
         reports.ReportVm,
         reports.ReportUnmanagedVms,
         reports.ExpireRequest,

@@ -1,10 +1,11 @@
-"""Checks that the node of a VM has room for more of it."""
+"""Checks that the node of a VM has the memory, processors and space for more of it."""
 
 from __future__ import annotations
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
 from girginosvm.core.units import format_size
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -26,7 +27,8 @@ def require_capacity(tx: Tx, vm: Row, *, memory_bytes: int, firmware: str) -> No
     """Raise the reason why the VM's node lacks so much more memory, or this firmware."""
     node = nodes.get_node(tx, vm["node"])
     load = tx.one("SELECT memory_bytes FROM node_load WHERE node = ?", (vm["node"],)) or {"memory_bytes": 0}
-    free_bytes = max(0, node["memory_bytes"] - node["reserve_bytes"] - load["memory_bytes"])
+    taken_bytes = node["reserve_bytes"] + load["memory_bytes"] + idle_huge_bytes(tx).get(vm["node"], 0)
+    free_bytes = max(0, node["memory_bytes"] - taken_bytes)
     if memory_bytes > free_bytes:
         detail = f"node {node['name']} has {format_size(free_bytes)} of free memory, not {format_size(memory_bytes)}"
         hint = f"move the VM to another node first: girginosvm vm migrate {vm['name']}"

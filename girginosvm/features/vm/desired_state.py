@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.host_types import SEED_SERIAL
 from girginosvm.core.messages import Message
+from girginosvm.core.tuning_types import Tuning
 from girginosvm.features.vm.options import VmOptions
 from girginosvm.state.sqlite import Row
 
@@ -77,6 +78,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     ] = ()  # disks of an adopted VM without a known size, by number and path
     firewall_revision: int = 0
     options: VmOptions = VmOptions()
+    tuning: Tuning | None = None
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
     is_changeable: bool = True  # false at feature level 1
     task: Row | None = None  # of ``vm_task``

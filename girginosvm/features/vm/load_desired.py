@@ -17,6 +17,7 @@ from girginosvm.features.migration.disks import LeftoverKind
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.definition import guest_gateway
 from girginosvm.features.network.ipv6 import guest_address
+from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.replica.service import is_device
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
 from girginosvm.features.vm.options import decode_options
@@ -112,6 +113,8 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
             extras[row["vm"]]["iso_waiting_for"] = message("step.image-mirror", image=name)
     for vm, rows in _group_by_vm([row for row in rows_of("snapshot") if row["memory_path"]]).items():
         extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
+    for vm, tuning in tunings_on(reader, context.node).items():
+        extras[vm]["tuning"] = tuning
     return extras
 
 

@@ -11,13 +11,16 @@ from girginosvm.state.tx import Tx
 
 class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """``iso``: id of the image in its drive. ``instance``: how often cloud-init was told to run again; with
-    ``network_only``, the last time for the network only."""
+    ``network_only``, the last time for the network only. ``plan``: the name of the plan that gave it its size."""
 
     limits: Limits = Limits()
     iso: str = ""
     boots_iso: bool = False
     instance: int = 0
     network_only: bool = False
+    plan: str = ""
+    secure_boot: bool = False
+    tpm: bool = False
 
 
 def decode_options(text: str | None) -> VmOptions:

@@ -6,15 +6,14 @@ import msgspec
 
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.units import MIB
 from girginosvm.features.image import service as images
-from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import main_reason, summarize
-from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.new_hardware import new_hardware, placement_request
 from girginosvm.features.vm.responses import PlacementReason
-from girginosvm.features.vm.service import disk_bytes, firmware_for, group_members_by_node
+from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
 
 
@@ -43,6 +42,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     """Nothing is created or reserved. Use the same options as for `vm create`. The result can change until then."""
 
     image: Annotated[NameOrId, field("Image to create the VM from.", resource="image")]
+    plan: Annotated[str, field("Plan that sets the size.", resource="plan", max_length=63)] = ""
     memory_mb: Annotated[int, field("Memory size.", ge=64, le=16 * 1024 * 1024, flag="memory", unit="MiB")] = 1024
     disk_gb: Annotated[
         int,
@@ -54,6 +54,8 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     firmware: Annotated[Literal["auto", "bios", "uefi"], field("Firmware; auto: the one that the image needs.")] = (
         "auto"
     )
+    secure_boot: Annotated[bool, field("Use UEFI, and boot only signed systems.")] = False
+    tpm: Annotated[bool, field("Add a virtual TPM 2.0.")] = False
     network: Annotated[str, field("Network of the first interface.", resource="network", max_length=63)] = ""
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
     node: Annotated[
@@ -67,16 +69,8 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> PlacementPreview:
         image = images.get_ready_image(reader, self.image)
         pool = storage.pool_capacity(reader, self.pool)
-        request = PlacementRequest(
-            memory_bytes=self.memory_mb * MIB,
-            disk_bytes=disk_bytes(self.disk_gb, images.min_disk_gb(image)),
-            pool=pool.name,
-            firmware=firmware_for(self.firmware, image),
-            node=self.node,
-            group=self.anti_affinity,
-            required=not self.anti_affinity_soft,
-            excluded=networks.nodes_without(reader, [self.network]),
-        )
+        create = CreateVm(name="", **msgspec.structs.asdict(self))
+        request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
         result = nodes.preview_placement(
             reader, request, pool.nodes, group_members_by_node(reader, self.project, self.anti_affinity)
         )

@@ -15,6 +15,7 @@ from girginosvm.features.node.messages import shown_text
 from girginosvm.features.operation.queries import to_response as operation_to_response
 from girginosvm.features.operation.responses import ErrorInfo, Operation
 from girginosvm.features.operation.service import part_of
+from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
 from girginosvm.features.vm.options import get_options
@@ -50,12 +51,12 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS 
     (SELECT max(created_at_ms) FROM operation WHERE subject_id = vm.id AND operation.generation = vm.generation)
   END AS asked_at_ms, vm.generation > ifnull(found.generation, 0) AS due, 1 AS ours,
   vm.generation, ifnull(found.problem_code, '') AS problem_code,
-  ifnull(found.problem, '') AS problem, vm.created_at_ms"""
+  ifnull(found.problem, '') AS problem, vm.created_at_ms, '' AS plan"""
 _MANAGED: Final = f"""SELECT {_COLUMNS} FROM vm
   LEFT JOIN vm_found found ON found.vm = vm.id LEFT JOIN node ON node.id = vm.node"""
 _UNMANAGED: Final = """SELECT f.id, f.created_index, f.name, '' , 'foreign', f.state, '', node.name, f.node, f.vcpu,
   f.memory_bytes, 0, '', '', '', '', '', '', f.firmware, '', 0,
-  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL
+  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL, ''
   FROM vm_foreign f LEFT JOIN node ON node.id = f.node WHERE NOT EXISTS (SELECT 1 FROM vm WHERE vm.id = f.id)"""
 COLUMNS: Final = {
     name: name
@@ -73,6 +74,7 @@ COLUMNS: Final = {
         "external_id",
         "image",
         "firmware",
+        "plan",
         "acceleration",
         "agent",
         "ours",
@@ -98,9 +100,12 @@ class _Overlay(msgspec.Struct, frozen=True):
 
 
 def _managed(reader: Reader) -> str:
-    """``_MANAGED``, with IPv6 addresses from feature level 2 on."""
+    """``_MANAGED``, with IPv6 addresses and plans from feature level 2 on."""
     ipv6 = " || ifnull((SELECT ' ' || group_concat(text, ' ') FROM lease6 WHERE lease6.vm = vm.id), '')"
-    return _MANAGED.replace(" AS addresses", f"{ipv6} AS addresses") if reader.level > 1 else _MANAGED
+    plan = "ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '')"
+    if reader.level < 2:
+        return _MANAGED
+    return _MANAGED.replace(" AS addresses", f"{ipv6} AS addresses").replace("'' AS plan", f"{plan} AS plan")
 
 
 def _overlay(reader: Reader) -> _Overlay:
@@ -145,6 +150,7 @@ def _vm_fields(row: dict[str, Any], overlay: _Overlay) -> dict[str, Any]:
         "external_id": row["external_id"],
         "image": row["image"],
         "firmware": row["firmware"],
+        "plan": row["plan"],
         "acceleration": row["acceleration"],
         "agent": bool(row["agent"]),
         "ours": bool(row["ours"]),
@@ -265,6 +271,10 @@ class ShowVm(Query, frozen=True, kw_only=True):
             limits=options.limits,
             iso=options.iso and images.get_image(reader, options.iso)["name"],
             boot="iso" if options.boots_iso else "disk",
+            secure_boot=options.secure_boot,
+            tpm=options.tpm,
+            pinning=find_pinning(reader, self.vm, row["node"]),
+            adopted=bool(details["adopted"]),
             restart_needed=reader.level > 1 and bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),
             ssh_keys=msgspec.json.decode(details["ssh_keys"]),
             notes=details["notes"],

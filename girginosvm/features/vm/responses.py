@@ -5,6 +5,7 @@ from typing import Literal
 import msgspec
 
 from girginosvm.core.host_types import Limits
+from girginosvm.core.tuning_types import Pinning
 from girginosvm.features.operation.responses import ErrorInfo, Operation
 
 
@@ -67,6 +68,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     external_id: str
     image: str
     firmware: str
+    plan: str = ""
     acceleration: str
     agent: bool
     ours: bool
@@ -96,13 +98,17 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
 
 class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks, network interfaces, placement and latest operations. ``restart_needed``: the guest gets a
-    change only with a reboot by girginosvm, or at its next start."""
+    change only with a reboot by girginosvm, or at its next start. ``pinning``: its dedicated cores."""
 
     disks: list[Disk]
     nics: list[Nic]
     limits: Limits
     iso: str
     boot: Literal["disk", "iso"]
+    secure_boot: bool
+    tpm: bool
+    pinning: Pinning | None
+    adopted: bool
     restart_needed: bool
     ssh_keys: list[str]
     notes: str

@@ -101,11 +101,6 @@ def disk_bytes(disk_gb: int, min_disk_gb: int) -> int:
     return max(disk_gb, min_disk_gb, 1) * GIB
 
 
-def firmware_for(firmware: str, image: Row) -> str:
-    """The requested firmware. ``auto`` means the one that the image needs."""
-    return (image["firmware"] or "bios") if firmware == "auto" else firmware
-
-
 def group_members_by_node(db: Reader | Tx, project: str, group: str) -> dict[str, GroupMembers]:
     """The VMs of an anti-affinity group, by node. Those that are being deleted count, too."""
     if not group:

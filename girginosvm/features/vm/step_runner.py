@@ -90,7 +90,8 @@ class StepRunner:
             case plans.Reboot(force):
                 await domains.reboot(vm.id, generation=generation, force=force, count=vm.reboot_requests)
             case plans.Undefine():
-                await domains.undefine(vm.id, generation=generation)
+                # Disks that are kept may be encrypted with a key in the TPM.
+                await domains.undefine(vm.id, generation=generation, keep_tpm=vm.deletion == "keep")
             case plans.RemoveFiles(paths):
                 await self._remove_files(vm, paths)
 
@@ -142,4 +143,7 @@ class StepRunner:
             limits=vm.options.limits,
             iso=iso,
             boots_iso=vm.options.boots_iso,
+            secure_boot=vm.options.secure_boot,
+            tpm=vm.options.tpm,
+            tuning=vm.tuning,
         )

@@ -11,6 +11,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import field
 from girginosvm.core.messages import event_text
+from girginosvm.core.tuning_types import Pinning
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import FirewallPolicy
 from girginosvm.features.network import service as networks
@@ -18,6 +19,7 @@ from girginosvm.features.network.ipv6 import assign_ipv6
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
+from girginosvm.features.pinning.service import find_pinning, store_pinning
 from girginosvm.features.schedule.service import ImportedSchedule, insert_schedule, schedules_of
 from girginosvm.features.snapshot.service import ImportedSnapshot, insert_snapshot, snapshots_of
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
@@ -65,6 +67,7 @@ class ImportVm(Command, frozen=True, kw_only=True):
     nics: Annotated[tuple[ImportedNic, ...], field("Network interfaces.", max_length=64)] = ()
     firewall: Annotated[FirewallPolicy | None, field("Firewall, with the rules of its groups.", since=2)] = None
     options: Annotated[VmOptions | None, field("Limits and ISO image.", since=2)] = None
+    pinning: Annotated[Pinning | None, field("Dedicated cores.", since=2)] = None
     snapshots: Annotated[tuple[ImportedSnapshot, ...], field("Snapshots.", max_length=64, since=2)] = ()
     schedules: Annotated[tuple[ImportedSchedule, ...], field("Schedules.", max_length=64, since=2)] = ()
 
@@ -149,6 +152,8 @@ class ImportVm(Command, frozen=True, kw_only=True):
             store_options(
                 tx, self.id, options if has_iso else msgspec.structs.replace(options, iso="", boots_iso=False)
             )
+        if self.pinning is not None:
+            store_pinning(tx, self.id, self.node, self.pinning, self.memory_bytes)
         for snapshot in self.snapshots:
             insert_snapshot(tx, self.id, self.node, snapshot)
         for schedule in self.schedules:
@@ -200,6 +205,7 @@ def vms_to_import(reader: Reader, node: str, decrypt: Callable[[str], str]) -> t
         extras = {
             "firewall": firewalls.policy_without_groups(reader, row["id"]),
             "options": None if options == VmOptions() else options,
+            "pinning": find_pinning(reader, row["id"], node),
             "snapshots": msgspec.convert(snapshots_of(reader, row["id"]), tuple[ImportedSnapshot, ...]),
             "schedules": msgspec.convert(schedules_of(reader, row["id"]), tuple[ImportedSchedule, ...]),
         }

@@ -159,7 +159,7 @@ class FakeDomains:
         self._emit(vm, "rebooted")
         return "reset" if force else "agent"
 
-    async def undefine(self, vm: str, *, generation: int) -> None:
+    async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """Delete the definition of a stopped VM."""
         await self._state.apply_faults("domains.undefine")
         with self._state.edit("domains") as domains:

@@ -1,10 +1,11 @@
-"""The driver ``Facts`` of the fake host. The section ``facts`` of its state overrides any field."""
+"""The driver ``Facts`` of the fake host. The sections ``facts`` and ``capabilities`` override any field."""
 
 from __future__ import annotations
 
 import msgspec
 
 from girginosvm.core.host_types import Acceleration, HostFacts
+from girginosvm.core.tuning_types import HostCapabilities, NumaNode
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _FACTS = HostFacts(
@@ -21,6 +22,12 @@ _FACTS = HostFacts(
     firmwares=("bios", "uefi"),
     addresses=("192.0.2.10",),
 )
+_CAPABILITIES = HostCapabilities(
+    numa_nodes=(NumaNode(number=0, cores=((0, 4), (1, 5), (2, 6), (3, 7)), memory_bytes=_FACTS.memory_bytes),),
+    has_secure_boot=True,
+    has_tpm=True,
+    has_io_uring=True,
+)
 
 
 class FakeFacts:
@@ -33,6 +40,12 @@ class FakeFacts:
         """Return the facts."""
         await self._state.apply_faults("facts.observe")
         return msgspec.convert({**msgspec.to_builtins(_FACTS), **self._state.section("facts")}, HostFacts)
+
+    async def capabilities(self) -> HostCapabilities:
+        """Return four cores with two threads each."""
+        await self._state.apply_faults("facts.capabilities")
+        fields = {**msgspec.to_builtins(_CAPABILITIES), **self._state.section("capabilities")}
+        return msgspec.convert(fields, HostCapabilities)
 
     def name_servers(self) -> tuple[str, ...]:
         """Return a name server that guests can reach."""

@@ -30,6 +30,13 @@ class FakeDevices:
         with self._state.edit("volumes") as volumes:
             volumes[disk.path] = max(volumes[disk.path], size_bytes)
 
+    async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
+        """The section ``avoided_cpus`` has them by VM."""
+        await self._state.apply_faults("devices.avoid_cpus")
+        if sorted(cpus) != self._state.section("avoided_cpus").get(vm, []):
+            with self._state.edit("avoided_cpus") as avoided:
+                avoided[vm] = sorted(cpus)
+
 
 class FakeSnapshots:
     """The section ``snapshots`` has the contents of the disks by snapshot. Tests can write those of a disk, by its

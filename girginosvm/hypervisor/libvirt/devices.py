@@ -57,6 +57,26 @@ class LibvirtDevices:
         if present_bytes < size_bytes:
             await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
 
+    async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
+        """See ``Devices``."""
+        await self._connection.call(f"pinning {vm}", lambda connection: _avoid_cpus(connection, vm, cpus))
+
+
+def _avoid_cpus(connection: Any, vm: str, cpus: frozenset[int]) -> None:
+    """The emulator's threads are last, so that they show whether all is done."""
+    domain = find_running(connection, vm)
+    if domain is None:
+        return
+    root = ET.fromstring(domain.XMLDesc(0))
+    is_dedicated, is_restricted = root.find("numatune") is not None, root.find("cputune") is not None
+    if is_dedicated or not (cpus or is_restricted):
+        return
+    allowed = tuple(is_online and cpu not in cpus for cpu, is_online in enumerate(connection.getCPUMap()[1]))
+    if tuple(domain.emulatorPinInfo(_LIVE)) != allowed:
+        for vcpu in range(int(root.findtext("vcpu", "0"))):
+            domain.pinVcpuFlags(vcpu, allowed, _LIVE)
+        domain.pinEmulator(allowed, _LIVE)
+
 
 def _devices(definition: str) -> dict[str, ET.Element]:
     """Disks and interfaces, without the seed: a running guest keeps the one with which it has booted."""

@@ -26,6 +26,7 @@ from girginosvm.core.host_types import (
     ObservedNic,
     PowerState,
 )
+from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, set_host_tuning
 
 METADATA_URI: Final = "urn:girginosvm:machine:1"
 METADATA_KEY: Final = "girginosvm"
@@ -128,6 +129,12 @@ def machine_type(text: str) -> str:
     return (os_type.get("machine") or "") if os_type is not None else ""
 
 
+def has_secure_boot(text: str) -> bool:
+    """Whether a definition of ours asks for it. One that a migration has written names the firmware's file instead."""
+    paths = ("os/firmware/feature[@name='enrolled-keys'][@enabled='yes']", "os/loader[@secure='yes']")
+    return any(ET.fromstring(text).find(path) is not None for path in paths)
+
+
 def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0, machine: str = "") -> str:
     """Return the persistent definition.
 
@@ -149,6 +156,9 @@ def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int
     _add(root, "vcpu", str(spec.vcpu), placement="static")
     _add_platform(root, spec, machine or "q35")
     _add_devices(_add(root, "devices"), spec)
+    if spec.tuning is not None:
+        add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes)
+        set_host_tuning(root, spec.tuning)
     ET.indent(root)
     return ET.tostring(root, encoding="unicode") + "\n"
 
@@ -158,15 +168,16 @@ def _add_platform(root: ET.Element, spec: DomainSpec, machine: str) -> None:
     boot = _add(root, "os", **({"firmware": "efi"} if spec.firmware is Firmware.UEFI else {}))
     _add(boot, "type", "hvm", arch="x86_64", machine=machine)
     if spec.firmware is Firmware.UEFI:
-        # No Secure Boot: it needs SMM and signed loaders, and TCG runs SMM badly.
         features = _add(boot, "firmware")
-        _add(features, "feature", enabled="no", name="enrolled-keys")
-        _add(features, "feature", enabled="no", name="secure-boot")
+        for name in ("enrolled-keys", "secure-boot"):
+            _add(features, "feature", enabled="yes" if spec.secure_boot else "no", name=name)
     for device in ("cdrom", "hd") if spec.boots_iso else ("hd", "cdrom") if spec.iso else ("hd",):
         _add(boot, "boot", dev=device)
     features = _add(root, "features")
     _add(features, "acpi")
     _add(features, "apic")
+    if spec.secure_boot:  # keeps the guest's kernel from changing the keys
+        _add(features, "smm", state="on")
     if spec.acceleration is Acceleration.KVM:
         _add(root, "cpu", mode="host-passthrough", check="none", migratable="on")
     else:
@@ -209,6 +220,8 @@ def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     entropy = _add(devices, "rng", model="virtio")
     _add(entropy, "backend", "/dev/urandom", model="random")
     _add(devices, "panic", model="isa")
+    if spec.tpm:
+        _add(_add(devices, "tpm", model="tpm-crb"), "backend", type="emulator", version="2.0")
 
 
 def disk_xml(spec: DiskSpec, *, used_bytes: int = 0) -> str:

@@ -16,13 +16,14 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DomainEvent, DomainSpec, Firmware, ObservedDomain, PowerState
+from girginosvm.core.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     domain_xml,
+    has_secure_boot,
     machine_type,
     metadata_for,
     parse_domain,
@@ -99,9 +100,11 @@ class LibvirtDomains:
             timeout_s=_GUEST_REQUEST_TIMEOUT_S,
         )
 
-    async def undefine(self, vm: str, *, generation: int) -> None:
+    async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """Delete the definition of a stopped VM. Its log files are not libvirt's and stay."""
-        await self._call_for_vm(vm, f"undefining {vm}", lambda connection: _undefine(connection, vm, generation))
+        await self._call_for_vm(
+            vm, f"undefining {vm}", lambda connection: _undefine(connection, vm, generation, keep_tpm=keep_tpm)
+        )
 
     async def adopt(self, vm: str, *, generation: int) -> None:
         """Add our metadata, live and persistent, and change nothing else."""
@@ -219,11 +222,19 @@ def _define(connection: Any, spec: DomainSpec) -> None:
     if domain is not None:
         reboots = require_managed(domain, spec.generation).reboots
         name = domain.name()  # defining does not rename; an adopted domain keeps its name
-        machine = machine_type(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
+        definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
+        machine = machine_type(definition)
+        if _needs_new_variables(definition, spec):
+            _undefine(connection, spec.id, spec.generation, keep_tpm=True)
     kind = "test" if connection.getType() == "TEST" else ""
     domain = connection.defineXML(domain_xml(spec, name=name, kind=kind, reboots=reboots, machine=machine))
     if domain.isActive():  # so that both definitions show the same generation
         write_metadata(domain, metadata_for(spec, reboots), libvirt.VIR_DOMAIN_AFFECT_LIVE)
+
+
+def _needs_new_variables(definition: str, spec: DomainSpec) -> bool:
+    """The keys of Secure Boot are UEFI variables. With the old ones, the firmware would check no signature."""
+    return has_secure_boot(definition) != spec.secure_boot
 
 
 def _start(connection: Any, vm: str, generation: int, reboots: int) -> None:
@@ -331,7 +342,7 @@ def _request_reboot(domain: Any, force: bool, *, acpi: bool) -> str:
     )
 
 
-def _undefine(connection: Any, vm: str, generation: int) -> None:
+def _undefine(connection: Any, vm: str, generation: int, *, keep_tpm: bool) -> None:
     domain = find_domain(connection, vm)
     if domain is None:
         return
@@ -339,8 +350,8 @@ def _undefine(connection: Any, vm: str, generation: int) -> None:
     if domain.isActive():
         raise HostError("domain-running", f"cannot remove {domain.name()} from libvirt: it is running")
     flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
-    if parse_domain(domain.XMLDesc(0)).firmware is Firmware.UEFI and connection.getType() == "QEMU":
-        flags |= libvirt.VIR_DOMAIN_UNDEFINE_NVRAM
+    if connection.getType() == "QEMU":
+        flags |= libvirt.VIR_DOMAIN_UNDEFINE_NVRAM | (libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM if keep_tpm else 0)
     domain.undefineFlags(flags)
 
 

@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import re
+import shutil
 import socket
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,7 +14,9 @@ from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import Acceleration, HostFacts
+from girginosvm.core.tuning_types import HostCapabilities
 from girginosvm.hypervisor import file_ownership
+from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
 from girginosvm.hypervisor.net.name_servers import name_servers
@@ -32,6 +35,7 @@ class LibvirtFacts:
         self._node_name = node_name
         self._probe: tuple[Acceleration, str] | None = None
         self._probing = asyncio.Lock()
+        self._has_io_uring: bool | None = None
 
     async def observe(self) -> HostFacts:
         """Return the current facts. The version of libvirt is empty while it does not answer."""
@@ -53,6 +57,17 @@ class LibvirtFacts:
             acceleration_reason=reason,
             firmwares=("bios", "uefi") if efi_descriptors(_DESCRIPTOR_DIRECTORIES) else ("bios",),
             addresses=await _addresses(),
+        )
+
+    async def capabilities(self) -> HostCapabilities:
+        """See ``Facts``."""
+        if self._has_io_uring is None:
+            self._has_io_uring = await probe_io_uring()
+        return HostCapabilities(
+            numa_nodes=await asyncio.to_thread(read_numa_nodes),
+            has_secure_boot=bool(efi_descriptors(_DESCRIPTOR_DIRECTORIES, secure_boot=True)),
+            has_tpm=all(map(shutil.which, ("swtpm", "swtpm_setup"))),
+            has_io_uring=self._has_io_uring,
         )
 
     def name_servers(self) -> tuple[str, ...]:
@@ -96,17 +111,17 @@ def os_name(release: str) -> str:
     return match[1] if match else ""
 
 
-def efi_descriptors(directories: Iterable[str]) -> tuple[str, ...]:
-    """Return the descriptors of x86_64 UEFI firmware for q35 without Secure Boot whose code file exists. libvirt
-    chooses among them for ``<os firmware='efi'>``. Debian and AlmaLinux keep OVMF in different directories."""
+def efi_descriptors(directories: Iterable[str], *, secure_boot: bool = False) -> tuple[str, ...]:
+    """Return the descriptors of x86_64 UEFI firmware for q35 whose code file exists. libvirt chooses among them
+    for ``<os firmware='efi'>``. Debian and AlmaLinux keep OVMF in different directories."""
     by_name: dict[str, Path] = {}
     for directory in directories:
         for file in sorted(Path(directory).glob("*.json")):
             by_name.setdefault(file.name, file)
-    return tuple(str(file) for file in by_name.values() if _supports_plain_uefi(_read_text(str(file))))
+    return tuple(str(file) for file in by_name.values() if _supports_uefi(_read_text(str(file)), secure_boot))
 
 
-def _supports_plain_uefi(descriptor: str) -> bool:
+def _supports_uefi(descriptor: str, secure_boot: bool) -> bool:
     try:
         firmware = json.loads(descriptor)
         code = firmware["mapping"]["executable"]["filename"]
@@ -116,9 +131,10 @@ def _supports_plain_uefi(descriptor: str) -> bool:
             if target["architecture"] == "x86_64"
             for machine in target["machines"]
         ]
-        plain = not {"secure-boot", "requires-smm"} & set(firmware["features"])
+        features = set(firmware["features"])
+        is_plain = not features & {"secure-boot", "requires-smm"}
         return (
-            plain
+            (features >= {"secure-boot", "enrolled-keys"} if secure_boot else is_plain)
             and "uefi" in firmware["interface-types"]
             and any(machine.startswith("pc-q35") for machine in machines)
             and Path(code).exists()

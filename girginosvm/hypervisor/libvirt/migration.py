@@ -24,6 +24,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain,
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain
 from girginosvm.hypervisor.libvirt.states import to_power_state
+from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 
 # Both hosts name the sockets of QEMU alike, so this directory is the same in every environment.
 SOCKET_DIRECTORY: Final = Path("/run/girginosvm/vm")
@@ -167,7 +168,7 @@ def _disks_to_copy(definition: str, spec: MigrationSpec) -> list[str]:
 
 
 def target_xml(definition: str, spec: MigrationSpec) -> str:
-    """Return the definition for the target: other paths, and nothing else that the guest could notice."""
+    """Return the definition for the target: other paths and processors, which the guest cannot notice."""
     root = ET.fromstring(definition)
     for disk in root.iterfind("devices/disk"):
         source, driver = disk.find("source"), disk.find("driver")
@@ -181,6 +182,7 @@ def target_xml(definition: str, spec: MigrationSpec) -> str:
             _set_format(disk, format_of(spec.disks[path]))
             if spec.detect_zeroes and driver is not None:
                 driver.set("detect_zeroes", "unmap" if driver.get("discard") == "unmap" else "on")
+    set_host_tuning(root, spec.tuning)
     if spec.root != spec.target_root:
         moved = frozenset(spec.disks.values())
         for element in root.iter():

@@ -15,7 +15,7 @@ PROGRAMS = {
     "lab": (
         *("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", "nsenter", "unshare", "ping"),
         *("apt-get", "dpkg-deb", "cpio", "mke2fs", "debootstrap", "objcopy", "depmod", "ssh"),
-        *("drbdadm", "lvm", "thin_check"),
+        *("drbdadm", "lvm", "thin_check", "swtpm_setup"),
     ),
     "build": ("gcc", "ccache", "patchelf", "debootstrap", "unshare", "rpmbuild", "libvirtd", "qemu-img"),
 }

@@ -51,7 +51,7 @@ def test_no_wait_and_timeout_name_operations(agent: Any, run_cli: Callable[..., 
         answer_start(agent, name, state="running")
     line = "a: running (girginosvm operation show op-a)"
     result = run_cli("vm start a b --no-wait")
-    assert (result.code, result.stdout.splitlines()[0], len(agent.requests)) == (0, line, 2)
+    assert (result.code, result.stdout.splitlines()[0], len(agent.requests)) == (0, line, 3)  # the first is a batch
     result = run_cli("vm start a b --timeout 0")
     assert (result.code, result.stdout.splitlines()[0]) == (11, line)
 
@@ -102,3 +102,34 @@ def test_no_vm_moves_when_one_of_the_names_is_no_vm(agent: Any, run_cli: Callabl
     assert result.code == 4
     assert "no VM was changed; did you mean: girginosvm vm migrate VM --target node2" in result.stderr
     assert {request.method for request in agent.requests} == {"GET"}
+
+
+def answer_batch(agent: Any, *results: dict[str, Any]) -> None:
+    agent.on("POST", "/v1/batches/start", (202, {"operation": "all", "accepted": 1, "refused": 1}))
+    items = [{"node": "h1", "refusal": None, **result} for result in results]
+    agent.on("GET", "/v1/operations/all/results", (200, {"items": items}))
+
+
+def test_several_vms_are_one_request_with_a_line_for_each(agent: Any, run_cli: Callable[..., Any]) -> None:
+    refusal = {"family": "Conflict", "code": "vm-doomed", "detail": "VM b is being deleted"}
+    answer_start(agent, "a")
+    answer_batch(agent, {"vm": "id-a", "operation": "op-a"}, {"vm": "id-b", "operation": "", "refusal": refusal})
+    result = run_cli("vm start a b")
+    assert (result.code, result.stdout) == (5, "a: done\n")
+    assert "b: VM b is being deleted (vm-doomed)" in result.stderr
+    assert "girginosvm operation results all" in result.stderr
+    assert [request.path for request in agent.requests if request.method == "POST"] == ["/v1/batches/start"]
+
+
+def test_two_names_of_one_vm_share_its_result(agent: Any, run_cli: Callable[..., Any]) -> None:
+    answer_start(agent, "a")
+    answer_batch(agent, {"vm": "id-a", "operation": "op-a"})
+    for name in ("a", "id-a"):
+        agent.on("GET", f"/v1/vms/{name}", (200, {"id": "id-a"}))
+    assert run_cli("vm start a id-a").stdout == "a: done\nid-a: done\n"
+
+
+def test_batch_with_unknown_outcome_is_not_sent_again_for_each_vm(agent: Any, run_cli: Callable[..., Any]) -> None:
+    agent.on("POST", "/v1/batches/reboot", (500, {"family": "Bug", "code": "internal-error", "detail": "failed"}))
+    assert run_cli("vm reboot a b").code == 70
+    assert {request.path for request in agent.requests} == {"/v1/batches/reboot"}

@@ -15,10 +15,12 @@ from girginosvm.core.host_types import (
     DomainSpec,
     Firmware,
     Limits,
+    MigrationSpec,
     NicSpec,
     ObservedNic,
     PowerState,
 )
+from girginosvm.core.tuning_types import GuestLayout, IoOptions, Pinning, Tuning
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     disk_xml,
@@ -28,6 +30,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
     set_disk_path,
     sockets_and_logs,
 )
+from girginosvm.hypervisor.libvirt.migration import target_xml
 
 _GOLDEN = Path(__file__).parents[2] / "golden" / "xml"
 _SCHEMA = Path("/usr/share/libvirt/schemas/domain.rng")
@@ -62,6 +65,9 @@ BLOCK_DEVICE = msgspec.structs.replace(BIOS, disks=(DiskSpec("/dev/drbd5", "raw"
 LIMITS = Limits(disk_iops=500, disk_mib_s=20, network_mbit_s=100)
 LIMITED = msgspec.structs.replace(BIOS, limits=LIMITS, iso="/srv/images/rescue.qcow2", boots_iso=True)
 SPECS = {"bios-tcg": BIOS, "uefi-kvm": UEFI, "block-device": BLOCK_DEVICE, "limits-and-iso": LIMITED}
+LAYOUT = GuestLayout(huge_pages=True, numa_nodes=2, threads=2)
+TUNING = Tuning(Pinning(numa_node=1, cpus=(4, 12, 5, 13), layout=LAYOUT), IoOptions(file_io="io_uring"))
+SPECS["dedicated"] = msgspec.structs.replace(UEFI, memory_bytes=65 << 30, secure_boot=True, tpm=True, tuning=TUNING)
 
 
 def _is_valid(text: str) -> bool:
@@ -102,7 +108,7 @@ def test_domain_xml_round_trip(name: str) -> None:
     found = parse_domain(domain_xml(spec), power=PowerState.RUNNING, reason="booted")
     assert (found.id, found.name, found.managed) == (spec.id, "web01-0192f0c1", True)
     assert (found.generation, found.epoch, found.power, found.reason) == (3, spec.epoch, PowerState.RUNNING, "booted")
-    assert (found.vcpu, found.memory_bytes, found.firmware) == (4, 8 << 30, spec.firmware)
+    assert (found.vcpu, found.memory_bytes, found.firmware) == (4, spec.memory_bytes, spec.firmware)
     assert (found.acceleration, found.disks) == (spec.acceleration, (*spec.disks, *spec.drives))
     assert found.nics == tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics)
     assert sockets_and_logs(domain_xml(spec)) == (
@@ -165,3 +171,14 @@ def test_metadata_text_has_no_namespace_prefix() -> None:
         metadata_text("i<d", DomainMetadata(4, reboots=2))
         == '<machine id="i&lt;d" generation="4" epoch="0" reboots="2" />'
     )
+
+
+def test_migration_changes_only_the_tuning_that_depends_on_the_host() -> None:
+    there = Tuning(Pinning(numa_node=0, cpus=(1, 2, 3, 4), layout=LAYOUT), IoOptions())
+    source = domain_xml(SPECS["dedicated"])
+    moved = ET.fromstring(target_xml(source, MigrationSpec(vm=_ID, generation=3, disks={}, tuning=there)))
+    ET.indent(moved)
+    expected = domain_xml(msgspec.structs.replace(SPECS["dedicated"], tuning=there))
+    assert ET.canonicalize(ET.tostring(moved)) == ET.canonicalize(expected)
+    assert 'cache="none"' in expected
+    assert "cputune" not in target_xml(source, MigrationSpec(vm=_ID, generation=3, disks={}))

@@ -15,7 +15,7 @@ from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.queries import ListNetworks
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.vm.commands import AdoptVm
+from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.fake.domains import FakeDomains

@@ -15,7 +15,8 @@ from girginosvm.features.storage.commands import DeleteDisk, ForgetDisk
 from girginosvm.features.storage.queries import ListDisks, ListPools
 from girginosvm.features.storage.reconciler import StorageReconciler
 from girginosvm.features.storage.responses import RetainedDisk
-from girginosvm.features.vm.commands import AdoptVm, DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

@@ -10,7 +10,8 @@ from girginosvm.core.host_types import DiskSpec, ObservedDomain, ObservedNic, Po
 from girginosvm.core.settings import Settings
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.queries import ListDisks
-from girginosvm.features.vm.commands import AdoptVm, CreateVm, DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.load_desired import desired_vms
 from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm

@@ -13,7 +13,8 @@ from girginosvm.core.units import GIB
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.network.reconciler import NetworkReconciler
-from girginosvm.features.vm.commands import AdoptVm, DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.reconciler import VmReconciler
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
 from girginosvm.hypervisor.fake.domains import FakeDomains

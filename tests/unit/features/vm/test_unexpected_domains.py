@@ -12,7 +12,8 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, ObservedNic, PowerState
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
-from girginosvm.features.vm.commands import AdoptVm, DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.orphans import OrphanDomain, VmLocation, find_orphans
 from girginosvm.features.vm.queries import ListVms, ShowVm

@@ -1,0 +1,12 @@
+"""Batches: one request and one operation for many VMs, with a result for each."""
+
+from typing import Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.batch import commands, migrations, queries
+
+MANIFEST: Final = Feature(
+    name="batch",
+    actions=(*commands.COMMANDS, queries.ListBatchResults),
+    migrations=migrations.MIGRATIONS,
+)

@@ -1,0 +1,36 @@
+"""The results of batches. The operation of a batch ends with that of its last VM, wherever that one is ended."""
+
+from typing import Final
+
+from girginosvm.core.registry import Migration
+
+MIGRATIONS: Final = (
+    Migration(
+        1,
+        """
+CREATE TABLE batch_result (
+  batch TEXT NOT NULL, n INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, operation TEXT NOT NULL,
+  node TEXT NOT NULL, state TEXT NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL, refusal TEXT NOT NULL,
+  finished_at_ms INTEGER, PRIMARY KEY (batch, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX batch_result_operation ON batch_result (operation);
+CREATE INDEX batch_result_state ON batch_result (batch, state);
+CREATE TRIGGER batch_vm_ended AFTER UPDATE OF state ON operation WHEN new.noun = 'vm' BEGIN
+  UPDATE batch_result SET state = new.state, problem_code = new.problem_code, problem = new.problem,
+    finished_at_ms = new.finished_at_ms WHERE operation = new.id;
+END;
+CREATE TRIGGER batch_ended AFTER UPDATE OF state ON batch_result
+WHEN NOT EXISTS (SELECT 1 FROM batch_result WHERE batch = new.batch AND state = 'running') BEGIN
+  UPDATE operation SET (state, step, problem_code, problem) = (
+    SELECT iif(failed, 'failed', 'done'), iif(failed, 'failed', 'done'), iif(failed, 'batch-failed', ''),
+      iif(failed, failed || ' of ' || total || ' VMs failed', '')
+    FROM (SELECT sum(state = 'failed') AS failed, count(*) AS total FROM batch_result WHERE batch = new.batch)
+  ), finished_at_ms = new.finished_at_ms WHERE id = new.batch AND state = 'running';
+END;
+CREATE TRIGGER batch_deleted AFTER DELETE ON operation WHEN old.noun = 'batch' BEGIN
+  DELETE FROM batch_result WHERE batch = old.id;
+END;
+""",
+        level=2,
+    ),
+)

@@ -1,0 +1,31 @@
+"""Gives a VM the cores of another plan, on its node and on that with the other copy of its disks."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.tuning_types import Pinning
+from girginosvm.features.pinning import service as pinnings
+from girginosvm.features.pinning.allocation import Demand
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.vm.capacity import require_capacity
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+def rebook(tx: Tx, row: Row, demand: Demand | None, memory_bytes: int) -> None:
+    """``row`` still has the old size. None: the VM shares the cores from now on."""
+    vm, node = row["id"], row["node"]
+    old = pinnings.find_pinning(tx, vm, node)
+    new = pinnings.require_offer(tx, demand, vm, node) if demand else None
+    added_bytes = _ordinary_bytes(new, memory_bytes) - _ordinary_bytes(old, row["memory_bytes"])
+    require_capacity(tx, row, memory_bytes=added_bytes, firmware="")
+    pinnings.release(tx, vm)
+    if demand and new:
+        pinnings.store_pinning(tx, vm, node, new, memory_bytes)
+        for standby in replicas.replica_nodes(tx, vm):
+            pinnings.book(tx, vm, standby, msgspec.structs.replace(demand, layout=new.layout))
+
+
+def _ordinary_bytes(pinning: Pinning | None, memory_bytes: int) -> int:
+    return 0 if pinning and pinning.layout.huge_pages else memory_bytes

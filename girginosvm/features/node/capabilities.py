@@ -1,0 +1,72 @@
+"""What a node offers to VMs with dedicated cores, Secure Boot or a TPM. Nodes report it, so that every replica books
+the same."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.settings import Settings
+from girginosvm.core.tuning_types import HUGE_PAGE_BYTES, DiskIo, HostCapabilities, IoOptions
+from girginosvm.core.units import MIB
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+# A condition for a row ``p`` of vm_pinning: its VM is on that node, or moves there. Otherwise it waits for a failover.
+PINNING_IS_USED: Final = """(EXISTS (SELECT 1 FROM vm WHERE vm.id = p.vm AND vm.node = p.node)
+  OR EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = p.vm AND m.target = p.node))"""
+# Memory that ``node_load`` does not count, and that ordinary VMs cannot get either.
+IDLE_HUGE_PAGES: Final = f"""SELECT c.node, max(0, c.huge_bytes - (SELECT ifnull(sum(p.huge_bytes), 0) FROM vm_pinning p
+  WHERE p.node = c.node AND {PINNING_IS_USED})) AS bytes FROM node_capability c WHERE c.huge_bytes > 0"""
+
+
+class NodeCapabilities(msgspec.Struct, frozen=True, kw_only=True):
+    """The host's, with the settings of its node. ``reserve_cores`` are never dedicated to a VM. A VM gets huge pages
+    from ``huge_pages_from_bytes`` of memory on; 0: never."""
+
+    host: HostCapabilities = HostCapabilities()
+    io: IoOptions = IoOptions()
+    reserve_cores: int = 1
+    huge_pages_from_bytes: int = 0
+    guest_numa_nodes: int = 0
+
+
+def with_settings(host: HostCapabilities, settings: Settings) -> NodeCapabilities:
+    """io_uring is used only where it works, whatever the settings say."""
+    file_io: DiskIo = "io_uring" if host.has_io_uring and settings.vds_disk_io != "native" else "native"
+    return NodeCapabilities(
+        host=host,
+        io=IoOptions(
+            file_io=file_io,
+            device_io=file_io if settings.vds_disk_io == "io_uring" else "native",
+            vhost=settings.net_vhost,
+            rx_queue_size=int(settings.net_rx_queue_size),
+        ),
+        reserve_cores=settings.reserve_cores,
+        huge_pages_from_bytes=settings.vds_hugepage_auto_mib * MIB,
+        guest_numa_nodes=settings.vds_numa_nodes_auto,
+    )
+
+
+def store_capabilities(tx: Tx, node: str, capabilities: NodeCapabilities) -> None:
+    """Replace those of a node."""
+    huge_bytes = sum(numa.huge_pages for numa in capabilities.host.numa_nodes) * HUGE_PAGE_BYTES
+    encoded = msgspec.json.encode(capabilities).decode()
+    tx.execute("INSERT OR REPLACE INTO node_capability VALUES (?, ?, ?)", (node, encoded, huge_bytes))
+
+
+def decode_capabilities(text: str | None) -> NodeCapabilities:
+    """A node that has reported none offers nothing."""
+    return msgspec.json.decode(text, type=NodeCapabilities) if text else NodeCapabilities()
+
+
+def capabilities_by_node(db: Reader | Tx) -> dict[str, NodeCapabilities]:
+    """Those of all nodes."""
+    rows = db.all("SELECT id, capabilities FROM node LEFT JOIN node_capability ON node = id ORDER BY id")
+    return {row["id"]: decode_capabilities(row["capabilities"]) for row in rows}
+
+
+def idle_huge_bytes(db: Reader | Tx) -> dict[str, int]:
+    """The memory in huge pages that no VM uses, by node."""
+    return {row["node"]: row["bytes"] for row in db.all(IDLE_HUGE_PAGES + " ORDER BY c.node")} if db.level > 1 else {}

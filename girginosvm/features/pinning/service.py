@@ -1,0 +1,90 @@
+"""Books cores and huge pages for other features. Triggers release them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+import msgspec
+
+from girginosvm.core.errors import ResourceExhausted
+from girginosvm.core.tuning_types import Pinning, Tuning
+from girginosvm.features.node import service as nodes
+from girginosvm.features.node.capabilities import NodeCapabilities, capabilities_by_node, decode_capabilities
+from girginosvm.features.node.messages import PlacementMessage
+from girginosvm.features.pinning.allocation import Booking, Demand, FreeResources, allocate, free_resources
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+def decode_pinning(row: Row) -> Pinning:
+    """The pinning in a row of ``vm_pinning``."""
+    return msgspec.json.decode(row["pinning"], type=Pinning)
+
+
+def find_pinning(db: Reader | Tx, vm: str, node: str) -> Pinning | None:
+    """What a VM has on a node."""
+    row = db.one("SELECT pinning FROM vm_pinning WHERE vm = ? AND node = ?", (vm, node)) if db.level > 1 else None
+    return decode_pinning(row) if row else None
+
+
+def tunings_on(reader: Reader, node: str) -> dict[str, Tuning]:
+    """Those of all VMs with cores on a node, by VM."""
+    rows = reader.all("SELECT vm, pinning FROM vm_pinning WHERE node = ? ORDER BY vm", (node,))
+    found = reader.one("SELECT capabilities FROM node_capability WHERE node = ?", (node,)) if rows else None
+    options = decode_capabilities(found["capabilities"] if found else None).io
+    return {row["vm"]: Tuning(decode_pinning(row), options) for row in rows}
+
+
+def demand_of(db: Reader | Tx, vm: Row) -> Demand | None:
+    """What a VM needs on another node; None if it has no dedicated cores."""
+    pinning = find_pinning(db, vm["id"], vm["node"])
+    return Demand(vm["vcpu"], vm["memory_bytes"], pinning.layout) if pinning else None
+
+
+def free_by_node(db: Reader | Tx, *, without_vm: str = "") -> dict[str, tuple[NodeCapabilities, list[FreeResources]]]:
+    """What each node has, and what is left of it."""
+    bookings: defaultdict[str, list[Booking]] = defaultdict(list)
+    for row in db.all("SELECT * FROM vm_pinning WHERE vm <> ? ORDER BY vm, node", (without_vm,)):
+        bookings[row["node"]].append(Booking(decode_pinning(row), row["memory_bytes"]))
+    reserves = {row["id"]: row["reserve_bytes"] for row in db.all("SELECT id, reserve_bytes FROM node ORDER BY id")}
+    return {
+        node: (capabilities, free_resources(capabilities, reserves[node], bookings[node]))
+        for node, capabilities in capabilities_by_node(db).items()
+    }
+
+
+def offers(db: Reader | Tx, demand: Demand, vm: str = "") -> dict[str, Pinning | PlacementMessage]:
+    """What each node can give to a VM, or why it cannot. What ``vm`` has already counts as free."""
+    return {node: allocate(demand, *resources) for node, resources in free_by_node(db, without_vm=vm).items()}
+
+
+def require_offer(tx: Tx, demand: Demand, vm: str, node: str) -> Pinning:
+    """Raise ResourceExhausted ``numa-node-full`` if the node has none."""
+    offer = offers(tx, demand, vm)[node]
+    if isinstance(offer, PlacementMessage):
+        raise ResourceExhausted("numa-node-full", f"node {nodes.node_name(tx, node)} {offer.text}")
+    return offer
+
+
+def book(tx: Tx, vm: str, node: str, demand: Demand | None) -> None:
+    """Give a VM cores on a node, unless it needs none or has them already."""
+    if demand is not None and find_pinning(tx, vm, node) is None:
+        store_pinning(tx, vm, node, require_offer(tx, demand, vm, node), demand.memory_bytes)
+
+
+def store_pinning(tx: Tx, vm: str, node: str, pinning: Pinning, memory_bytes: int) -> None:
+    """Record cores that are known to be free."""
+    tx.insert(
+        "vm_pinning",
+        vm=vm,
+        node=node,
+        pinning=msgspec.json.encode(pinning).decode(),
+        memory_bytes=memory_bytes,
+        huge_bytes=memory_bytes if pinning.layout.huge_pages else 0,
+    )
+
+
+def release(tx: Tx, vm: str) -> None:
+    """Free what a VM has on all nodes."""
+    tx.execute("DELETE FROM vm_pinning WHERE vm = ?", (vm,))

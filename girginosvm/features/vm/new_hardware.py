@@ -1,0 +1,83 @@
+"""The hardware of a new VM from its request, plan and image: the same for `vm create` and its preview."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from girginosvm.core.host_types import Limits
+from girginosvm.core.units import MIB
+from girginosvm.features.image import service as images
+from girginosvm.features.network import service as networks
+from girginosvm.features.node.placement_types import PlacementRequest
+from girginosvm.features.pinning.allocation import Demand
+from girginosvm.features.vm.options import VmOptions
+from girginosvm.features.vm.requirements import require_uefi, with_requirements
+from girginosvm.features.vm.service import disk_bytes
+from girginosvm.features.vm_plan.service import get_plan
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+if TYPE_CHECKING:
+    from girginosvm.features.vm.commands import CreateVm
+
+DEFAULT_VCPUS: Final = 1
+DEFAULT_MEMORY_MB: Final = 1024
+_ISO_DISK_GB: Final = 32  # an ISO image does not say how much its system needs
+
+
+class NewHardware(msgspec.Struct, frozen=True, kw_only=True):
+    """``demand`` is None without dedicated cores."""
+
+    vcpu: int
+    memory_bytes: int
+    disk_bytes: int
+    firmware: str
+    options: VmOptions
+    demand: Demand | None
+
+
+def new_hardware(db: Reader | Tx, request: CreateVm, image: Row) -> NewHardware:
+    """Raises Invalid if the request contradicts its plan or its image."""
+    plan = get_plan(db, request.plan) if request.plan else None
+    if plan:
+        plan.require_size(
+            vcpu=None if request.vcpu == DEFAULT_VCPUS else request.vcpu,
+            memory_mb=None if request.memory_mb == DEFAULT_MEMORY_MB else request.memory_mb,
+        )
+    is_iso, disk_gb = images.is_iso(image), request.disk_gb or (plan.disk_gb if plan else 0)
+    options = VmOptions(
+        limits=plan.limits if plan else Limits(),
+        iso=request.image if is_iso else "",  # the empty disk cannot boot, so the firmware uses the drive
+        plan=request.plan,
+        secure_boot=request.secure_boot,
+        tpm=request.tpm,
+    )
+    usual = image["firmware"] or ("uefi" if request.secure_boot else "bios")
+    firmware = usual if request.firmware == "auto" else request.firmware
+    require_uefi(firmware, options)
+    return NewHardware(
+        vcpu=(plan or request).vcpu,
+        memory_bytes=(plan or request).memory_mb * MIB,
+        disk_bytes=disk_bytes(disk_gb or _ISO_DISK_GB, 1) if is_iso else disk_bytes(disk_gb, images.min_disk_gb(image)),
+        firmware=firmware,
+        options=options,
+        demand=plan.demand if plan else None,
+    )
+
+
+def placement_request(db: Reader | Tx, request: CreateVm, hardware: NewHardware, pool_name: str) -> PlacementRequest:
+    """What the VM needs of a node."""
+    needs = PlacementRequest(
+        memory_bytes=hardware.memory_bytes,
+        disk_bytes=hardware.disk_bytes,
+        pool=pool_name,
+        firmware=hardware.firmware,
+        node=request.node,
+        group=request.anti_affinity,
+        required=not request.anti_affinity_soft,
+        excluded=networks.nodes_without(db, [request.network]),
+    )
+    return with_requirements(db, needs, hardware.options, hardware.demand)

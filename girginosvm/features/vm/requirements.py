@@ -1,0 +1,54 @@
+"""What a VM needs of a node besides memory and space: Secure Boot, a TPM, dedicated cores."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.tuning_types import HostCapabilities
+from girginosvm.features.node import service as nodes
+from girginosvm.features.node.capabilities import capabilities_by_node
+from girginosvm.features.node.messages import PlacementMessage
+from girginosvm.features.node.placement_types import PlacementRequest
+from girginosvm.features.pinning import service as pinnings
+from girginosvm.features.pinning.allocation import Demand
+from girginosvm.features.vm.options import VmOptions
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+
+def with_requirements(
+    db: Reader | Tx, request: PlacementRequest, options: VmOptions, demand: Demand | None, vm: str = ""
+) -> PlacementRequest:
+    """The request without the nodes that lack something. ``vm``: the id of an existing VM."""
+    excluded, in_huge_pages = dict(request.excluded), set()
+    if options.secure_boot or options.tpm:
+        for node, capabilities in capabilities_by_node(db).items():
+            if reason := _missing_firmware(capabilities.host, options):
+                excluded[node] = ("firmware-missing", reason)
+    for node, offer in (pinnings.offers(db, demand, vm) if demand else {}).items():
+        if isinstance(offer, PlacementMessage):
+            excluded.setdefault(node, ("numa-node-full", offer))
+        elif offer.layout.huge_pages:
+            in_huge_pages.add(node)
+    return msgspec.structs.replace(request, excluded=excluded, in_huge_pages=frozenset(in_huge_pages))
+
+
+def _missing_firmware(host: HostCapabilities, options: VmOptions) -> PlacementMessage | None:
+    if options.secure_boot and not host.has_secure_boot:
+        return PlacementMessage("secure-boot")
+    return PlacementMessage("tpm") if options.tpm and not host.has_tpm else None
+
+
+def require_firmware(tx: Tx, node: str, options: VmOptions) -> None:
+    """Raise Conflict ``firmware-missing`` if the node lacks Secure Boot or a TPM."""
+    if reason := _missing_firmware(capabilities_by_node(tx)[node].host, options):
+        raise Conflict("firmware-missing", f"node {nodes.node_name(tx, node)} {reason.text}")
+
+
+def require_uefi(firmware: str, options: VmOptions) -> None:
+    """Raise Invalid if Secure Boot would be combined with BIOS."""
+    if options.secure_boot and firmware != "uefi":
+        detail = "Secure Boot needs the firmware UEFI, but the VM or its image has BIOS"
+        hint = "use an image that boots with UEFI, and --firmware uefi; or use --no-secure-boot"
+        raise Invalid("body-invalid", detail, hint=hint, errors=(FieldError("/secure_boot", detail),))

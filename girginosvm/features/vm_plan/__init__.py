@@ -1,0 +1,16 @@
+"""Plans: named sizes of VMs."""
+
+from typing import Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.vm_plan import commands, migrations, queries
+
+MANIFEST: Final = Feature(
+    name="plan",
+    resolvers={"plan": queries.find_id},
+    object_names={"plan": "SELECT name AS id, name FROM plan"},
+    actions=(queries.ListPlans, commands.AddPlan, commands.RemovePlan),
+    migrations=migrations.MIGRATIONS,
+    admin_permissions=("plan.change",),
+    event_messages={"plan.added": "plan {name} was added", "plan.removed": "plan {name} was deleted"},
+)

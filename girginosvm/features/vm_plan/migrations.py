@@ -1,0 +1,19 @@
+"""The table of plans, with a few to begin with. A plan never changes, so its name is its id."""
+
+from typing import Final
+
+from girginosvm.core.registry import Migration
+
+MIGRATIONS: Final = (
+    Migration(
+        1,
+        """
+CREATE TABLE plan (
+  name TEXT PRIMARY KEY, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL, disk_gb INTEGER NOT NULL,
+  disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+INSERT INTO plan SELECT 'vds-' || value, value, 2048 * value, 0, 0, 0, 0 FROM json_each('[1, 2, 4, 8, 16, 32]');
+""",
+        level=2,
+    ),
+)

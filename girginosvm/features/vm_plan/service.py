@@ -1,0 +1,62 @@
+"""What other features use of plans."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import FieldError, Invalid, NotFound
+from girginosvm.core.host_types import Limits
+from girginosvm.core.units import MIB
+from girginosvm.features.pinning.allocation import Demand
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+DEDICATED_PREFIX: Final = "vds-"
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """A named size. ``dedicated``: its VMs have cores of their own. ``disk_gb``: 0 if the image decides. The limits are
+    those of `vm set`; 0: none."""
+
+    name: str
+    dedicated: bool
+    vcpu: int
+    memory_mb: int
+    disk_gb: int
+    disk_iops: int
+    disk_mib_s: int
+    network_mbit_s: int
+
+    @property
+    def limits(self) -> Limits:
+        """Those of its VMs."""
+        return Limits(disk_iops=self.disk_iops, disk_mib_s=self.disk_mib_s, network_mbit_s=self.network_mbit_s)
+
+    @property
+    def demand(self) -> Demand | None:
+        """None if its VMs share the cores."""
+        return Demand(self.vcpu, self.memory_mb * MIB) if self.dedicated else None
+
+    def require_size(self, *, vcpu: int | None, memory_mb: int | None) -> None:
+        """Raise Invalid if a request names another size. None: it names none."""
+        for name, value in (("vcpu", vcpu), ("memory_mb", memory_mb)):
+            if value not in (None, getattr(self, name)):
+                detail = f"plan {self.name} sets the size: {self.vcpu} vCPUs and {self.memory_mb} MiB of memory"
+                hint = 'choose another plan (girginosvm plan list), or none with --plan ""'
+                raise Invalid("body-invalid", detail, hint=hint, errors=(FieldError(f"/{name}", detail),))
+
+
+def to_plan(row: Row) -> Plan:
+    """The plan in a row."""
+    return Plan(dedicated=row["name"].startswith(DEDICATED_PREFIX), **row)
+
+
+def get_plan(db: Reader | Tx, name: str) -> Plan:
+    """Raise NotFound ``plan-missing``."""
+    row = db.one("SELECT * FROM plan WHERE name = ?", (name,))
+    if row is None:
+        raise NotFound("plan-missing", f"there is no plan {name}")
+    return to_plan(row)

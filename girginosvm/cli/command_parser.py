@@ -210,12 +210,16 @@ def _add_option(
             settings["metavar"] = _metavar(field)
     if field["type"] == "list":
         settings["action"] = "append"
+    other_flags = [f"--{flag}" for flag in aliases.OPTIONS.get(field["flag"], ())]
     if field.get("required") and not is_secret(field):
-        settings["required"] = not only_options
+        if other_flags:  # one of its names is enough
+            group = group.add_mutually_exclusive_group(required=not only_options)
+        else:
+            settings["required"] = not only_options
     if is_secret(field):
         settings["help"] += " Other users can read command lines."
     group.add_argument(f"--{field['flag']}", dest=field["name"], **settings)
-    if other_flags := [f"--{flag}" for flag in aliases.OPTIONS.get(field["flag"], ())]:
+    if other_flags:
         group.add_argument(*other_flags, dest=field["name"], **{**settings, "help": argparse.SUPPRESS})
     if flags := secret_file_flags(field):
         group.add_argument(

@@ -191,7 +191,8 @@ def missing_descriptions(kind: type[Request]) -> list[str]:
     missing += [] if docstring and not docstring.startswith(f"{kind.__name__}(") else ["doc"]
     changes = action.method != "GET" and kind.action.name in REGISTRY.commands
     missing += ["audit"] if changes and not action.audit else []
-    missing += ["verb"] if changes and not is_report and not action.cli else []
+    command_line = getattr(kind, "single", kind).action.cli  # a batch is its command with several names
+    missing += ["verb"] if changes and not is_report and not command_line else []
     methods = (name for name in ("apply", "fetch") if hasattr(kind, name))
     missing += [name for name in methods if getattr(getattr(kind, name), "__isabstractmethod__", False)]
     metadata = field_metadata(kind)

@@ -84,6 +84,14 @@ def destroy_vm(node: Node, answer: Any) -> None:
     check_success(node.call("DELETE", f"/v1/vms/{answer['vm']}", {"purge": True, "force": True}))
 
 
+def check_cores_and_destroy(node: Node, answer: Any) -> None:
+    """The VM ``other`` keeps off the cores of the new VM."""
+    cpus = sorted(node.call("GET", f"/v1/vms/{answer['vm']}")["pinning"]["cpus"])
+    node.wait_until(lambda: node.host_state().get("avoided_cpus", {}).get(answer["other"]) == cpus, "other cores")
+    for vm in (answer["other"], answer["vm"]):
+        destroy_vm(node, {"vm": vm})
+
+
 def delete_retained_disk(node: Node, answer: Any) -> None:
     """Delete the row of the retained disk. The product keeps its file, so this also deletes the file."""
     (disk,) = node.call("GET", "/v1/disks")["items"]
@@ -304,6 +312,16 @@ CRASH_CASES = (
         create_running_vm,
         expect(""),
     ),
+    CrashCase(
+        "dedicated cores",
+        "agent/devices.avoid_cpus",
+        lambda node, key, other: {
+            **create_vm(node, key, f"own-{other[:8]}", plan="vds-2", memory_mb=4096),
+            "other": other,
+        },
+        create_running_vm,
+        check_cores_and_destroy,
+    ),
     CrashCase("console", "agent/consoles.open", open_console, create_running_vm, destroy_vm),
     CrashCase(
         "create",
@@ -406,7 +424,7 @@ CRASH_CASES = (
     ),
     CrashCase(
         "agent start",
-        "agent/facts.observe agent/images.remove_leftovers agent/volumes.remove_leftovers "
+        "agent/facts.observe agent/facts.capabilities agent/images.remove_leftovers agent/volumes.remove_leftovers "
         "agent/volumes.facts agent/propose agent/usage.read",
         restart_agent,
     ),

@@ -7,9 +7,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.settings import Settings
-from girginosvm.core.tuning_types import HUGE_PAGE_BYTES, DiskIo, HostCapabilities, IoOptions
-from girginosvm.core.units import MIB
+from girginosvm.core.tuning_types import HUGE_PAGE_BYTES, HostCapabilities, IoOptions
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -30,23 +28,6 @@ class NodeCapabilities(msgspec.Struct, frozen=True, kw_only=True):
     reserve_cores: int = 1
     huge_pages_from_bytes: int = 0
     guest_numa_nodes: int = 0
-
-
-def with_settings(host: HostCapabilities, settings: Settings) -> NodeCapabilities:
-    """io_uring is used only where it works, whatever the settings say."""
-    file_io: DiskIo = "io_uring" if host.has_io_uring and settings.vds_disk_io != "native" else "native"
-    return NodeCapabilities(
-        host=host,
-        io=IoOptions(
-            file_io=file_io,
-            device_io=file_io if settings.vds_disk_io == "io_uring" else "native",
-            vhost=settings.net_vhost,
-            rx_queue_size=int(settings.net_rx_queue_size),
-        ),
-        reserve_cores=settings.reserve_cores,
-        huge_pages_from_bytes=settings.vds_hugepage_auto_mib * MIB,
-        guest_numa_nodes=settings.vds_numa_nodes_auto,
-    )
 
 
 def store_capabilities(tx: Tx, node: str, capabilities: NodeCapabilities) -> None:

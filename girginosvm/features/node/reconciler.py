@@ -6,9 +6,11 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.settings import Settings
+from girginosvm.core.tuning_types import DiskIo, HostCapabilities, IoOptions
 from girginosvm.core.units import MIB
 from girginosvm.features.context import NodeContext
-from girginosvm.features.node.capabilities import with_settings
+from girginosvm.features.node.capabilities import NodeCapabilities
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -63,3 +65,20 @@ class NodeReconciler:
 def _has_other_nodes(reader: Reader) -> bool:
     row = reader.one("SELECT count(*) AS nodes FROM node")
     return row is not None and row["nodes"] > 1
+
+
+def with_settings(host: HostCapabilities, settings: Settings) -> NodeCapabilities:
+    """io_uring is used only where it works, whatever the settings say."""
+    file_io: DiskIo = "io_uring" if host.has_io_uring and settings.vds_disk_io != "native" else "native"
+    return NodeCapabilities(
+        host=host,
+        io=IoOptions(
+            file_io=file_io,
+            device_io=file_io if settings.vds_disk_io == "io_uring" else "native",
+            vhost=settings.net_vhost,
+            rx_queue_size=int(settings.net_rx_queue_size),
+        ),
+        reserve_cores=settings.reserve_cores,
+        huge_pages_from_bytes=settings.vds_hugepage_auto_mib * MIB,
+        guest_numa_nodes=settings.vds_numa_nodes_auto,
+    )

@@ -58,9 +58,9 @@ class AddPlan(Command, frozen=True, kw_only=True):
         if tx.one("SELECT 1 FROM plan WHERE name = ?", (self.name,)):
             hint = f"delete it first, which changes no VM: girginosvm plan rm {self.name}"
             raise Conflict("name-taken", f"there is already a plan named {self.name}", hint=hint)
-        if tx.all("SELECT count(*) AS plans FROM plan")[0]["plans"] >= MAX_PLANS:
+        if tx.one("SELECT 1 FROM plan LIMIT 1 OFFSET ?", (MAX_PLANS - 1,)):
             raise Invalid("body-invalid", f"there are {MAX_PLANS} plans, which is the limit")
-        tx.insert("plan", **msgspec.structs.asdict(self))
+        tx.insert("plan", created_index=tx.index, **msgspec.structs.asdict(self))
         tx.event("plan.added", "plan", self.name, event_text("plan.added", name=self.name))
         return get_plan(tx, self.name)
 

@@ -9,10 +9,10 @@ MIGRATIONS: Final = (
         1,
         """
 CREATE TABLE plan (
-  name TEXT PRIMARY KEY, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL, disk_gb INTEGER NOT NULL,
-  disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
+  name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL,
+  disk_gb INTEGER NOT NULL, disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
-INSERT INTO plan SELECT 'vds-' || value, value, 2048 * value, 0, 0, 0, 0 FROM json_each('[1, 2, 4, 8, 16, 32]');
+INSERT INTO plan SELECT 'vds-' || value, key, value, 2048 * value, 0, 0, 0, 0 FROM json_each('[1, 2, 4, 8, 16, 32]');
 """,
         level=2,
     ),

@@ -1,16 +1,25 @@
 """Lists the plans."""
 
+from typing import Final
+
 import msgspec
 
-from girginosvm.core.action import Query, action
+from girginosvm.core.action import ListQuery, action
 from girginosvm.features.vm_plan.service import Plan, to_plan
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+
+COLUMNS: Final = {
+    name: name for name in ("name", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s")
+}
 
 
 class Plans(msgspec.Struct, frozen=True):
-    """The smallest first."""
+    """A page of plans."""
 
     items: list[Plan]
+    next: str
+    applied_index: int
 
 
 def find_id(reader: Reader, text: str) -> str | None:
@@ -20,9 +29,11 @@ def find_id(reader: Reader, text: str) -> str | None:
 
 
 @action("GET /v1/plans", cli="plan list", permission="plan.read", summary="List plans", response=Plans)
-class ListPlans(Query, frozen=True, kw_only=True):
+class ListPlans(ListQuery, frozen=True, kw_only=True):
     """A plan is a named size for `vm create --plan`. VMs of plans named vds-* have dedicated cores."""
 
     def fetch(self, reader: Reader) -> Plans:
-        rows = reader.all("SELECT * FROM plan ORDER BY vcpu, memory_mb, name") if reader.level > 1 else []
-        return Plans([to_plan(row) for row in rows])
+        if reader.level < 2:
+            return Plans([], "", reader.applied_index)
+        rows, cursor = fetch_page(reader, "SELECT name AS id, * FROM plan", COLUMNS, self)
+        return Plans([to_plan(row) for row in rows], cursor, reader.applied_index)

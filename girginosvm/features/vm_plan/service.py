@@ -51,7 +51,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 def to_plan(row: Row) -> Plan:
     """The plan in a row."""
-    return Plan(dedicated=row["name"].startswith(DEDICATED_PREFIX), **row)
+    return msgspec.convert(row | {"dedicated": row["name"].startswith(DEDICATED_PREFIX)}, Plan)
 
 
 def get_plan(db: Reader | Tx, name: str) -> Plan:

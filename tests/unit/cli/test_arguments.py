@@ -255,3 +255,10 @@ def test_sizes_in_help_are_accepted(unit: str) -> None:
     help_text = next(str(action.help) for action in parser._actions if action.dest == field["name"])
     examples = help_text.partition("with a unit: ")[2].partition(".")[0].split(", ")
     assert len([converter(field)(example) for example in examples]) == 2
+
+
+@pytest.mark.parametrize("options", ["--vcpu 2 --memory 1G", "--cpus 2 --ram 1G"])
+def test_required_option_is_accepted_by_any_of_its_names(options: str, agent, run_cli) -> None:
+    agent.on("POST", "/v1/plans", (201, {"name": "small"}))
+    assert run_cli(f"plan add small {options}").code == 0
+    assert agent.requests[-1].body == {"name": "small", "vcpu": 2, "memory_mb": 1024}

@@ -96,10 +96,9 @@ def test_unknown_setting_gets_a_suggestion(tmp_path: Path) -> None:
 
 
 def test_unused_settings_are_accepted(tmp_path: Path) -> None:
-    loaded = load_settings(tmp_path, "net_rx_queue_size = 256", NET_VHOST="1", VDS_DISK_IO="auto")
+    loaded = load_settings(tmp_path, "", CENTER_PUBLIC_URL="https://vm.example.org")
     assert loaded.settings == Settings(root=str(tmp_path))
-    assert sorted(loaded.unused) == ["net_rx_queue_size", "net_vhost", "vds_disk_io"]
-    assert loaded.unused["net_vhost"] == "GIRGINOSVM_NET_VHOST"
+    assert loaded.unused == {"center_public_url": "GIRGINOSVM_CENTER_PUBLIC_URL"}
     assert not UNUSED_SETTINGS & set(Settings.__struct_fields__), "a setting that is built is no longer planned"
 
 

@@ -31,6 +31,7 @@ NEEDED = (
     "drbdadm",
     "lvm",
     "thin_check",
+    "swtpm_setup",
 )
 
 

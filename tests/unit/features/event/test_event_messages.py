@@ -34,7 +34,6 @@ NOT_RECORDED = {
     "event.vm.paused",
     "event.vm.paused.bare",
     "event.vm.reboot-asked.reset",
-    "event.vm.stop-asked.cut",
     "event.vm.stopped",
     "event.vm.stray.elsewhere",
     "event.vm.unknown",

@@ -7,7 +7,7 @@ import pytest
 from girginosvm.core.settings import load
 from girginosvm.core.tuning_types import GuestLayout, HostCapabilities, Pinning
 from girginosvm.core.units import GIB
-from girginosvm.features.node.capabilities import with_settings
+from girginosvm.features.node.reconciler import with_settings
 from girginosvm.features.pinning.allocation import Booking, Demand, allocate, free_resources
 from tests.support.numa_records import capabilities
 

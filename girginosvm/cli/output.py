@@ -229,7 +229,11 @@ def format_cell(name: str, value: Any) -> str:
         if {"code", "detail"} <= value.keys() <= {"family", "code", "detail", "hint"}:  # an error
             return escape_control_characters("; ".join(filter(None, (value["detail"], value.get("hint")))))
         return escape_control_characters(
-            ", ".join(f"{key}={format_cell(key, item)}" for key, item in value.items() if item not in (None, ""))
+            ", ".join(
+                format_cell(key, item) if key == "layout" else f"{key}={format_cell(key, item)}"
+                for key, item in value.items()
+                if item not in (None, "")
+            )
         )
     return escape_control_characters(KIND_TITLES.get(str(value), str(value)) if name == "kind" else str(value))
 

@@ -6,19 +6,30 @@ from typing import Literal
 
 import msgspec
 
-from girginosvm.core.host_types import DiskSpec
+from girginosvm.core.host_types import DiskSpec, DomainSpec, VolumeSpec
 
 # What a snapshot has. ``frozen``: the guest had flushed its file systems. ``crash``: as after a power failure.
 Consistency = Literal["stopped", "frozen", "crash", "memory"]
 
 
 class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """A snapshot inside the qcow2 files ``disks``. ``memory_path``: the file for the guest's memory, or empty."""
+    """A snapshot inside the qcow2 files ``disks``. ``memory_path``: the file for the guest's memory, or empty.
+    ``domain``: the VM as it is on this host now, since the memory may have been saved on another one."""
 
     vm: str
     id: str
     disks: tuple[DiskSpec, ...]
     memory_path: str = ""
+    domain: DomainSpec | None = None
+
+
+class SnapshotFiles(msgspec.Struct, frozen=True, kw_only=True):
+    """The files with all snapshots of a VM on one host of its migration. Both hosts have them in the same order."""
+
+    ids: tuple[str, ...]
+    disks: tuple[VolumeSpec, ...]
+    memory_paths: tuple[str, ...]
+    bandwidth_mib_s: int = 0  # 0: no limit
 
 
 class Counters(msgspec.Struct, frozen=True, kw_only=True):

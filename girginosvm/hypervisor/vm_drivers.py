@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from asyncio import StreamReader, StreamWriter
+from collections.abc import Callable
 from typing import Protocol
 
 from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.host_types import DiskSpec, DomainSpec
-from girginosvm.core.vm_types import Consistency, Counters, SnapshotSpec
+from girginosvm.core.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 
 
 class Consoles(Protocol):
@@ -56,6 +58,17 @@ class Snapshots(Protocol):
 
     async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
         """Copy a disk over an existing one: as it is in a snapshot, or without one that of a stopped VM."""
+        ...
+
+    async def send(
+        self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter, on_progress: Callable[[int], None]
+    ) -> None:
+        """Copy all snapshots of a running VM to a host that calls ``receive``, and return when they are complete there.
+        ``on_progress`` gets the percentage. Raises HostError with that host's reason, or OSError."""
+        ...
+
+    async def receive(self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter) -> None:
+        """Put the snapshots into disks that no VM uses yet, which are empty otherwise. The sender gets any error."""
         ...
 
 

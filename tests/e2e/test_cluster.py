@@ -163,6 +163,7 @@ def test_vm_moves_without_reboot(
     host, node = cluster.hosts["h1"], cluster.nodes["h3"]
     boots, serial_log = host.fetch_page(address, "/boots"), node.run_text("vm", "serial", "on-h2")
     assert "TINY READY" in serial_log
+    node("vm", "snapshot", "create", "on-h2", "--name", "before", "--memory")
     migrate(cluster, "on-h2", "h1")
     assert host.answers_ping(address)
     assert host.fetch_page(address, "/boots") == boots
@@ -174,7 +175,19 @@ def test_vm_moves_without_reboot(
         wait_until(lambda: "moved 2" in node.run_text("vm", "serial", "on-h2"), 30, "the guest's answer in the log")
     assert node.run_text("vm", "serial", "on-h2").startswith(serial_log)
     storage = cluster.hosts["h2"].root / "var/lib/girginosvm/storage"
-    wait_until(lambda: not list(storage.glob("*.qcow2")), 30, "h2 to delete its disk")
+    wait_until(lambda: not list(storage.glob("[!.]*")), 30, "h2 to delete its disk and its saved memory")
+
+
+def test_moved_vm_is_reverted_to_snapshot_of_its_former_host(
+    voting_cluster: LabCluster, vm_addresses: dict[str, str]
+) -> None:
+    host, node, address = voting_cluster.hosts["h1"], voting_cluster.nodes["h1"], vm_addresses["h2"]
+    boots = host.fetch_page(address, "/boots")
+    node("vm", "snapshot", "revert", "on-h2", "--name", "before", "--yes")
+    wait_until(lambda: host.answers_ping(address), 30, "the guest to continue")
+    assert host.fetch_page(address, "/boots") == boots
+    node("vm", "snapshot", "rm", "on-h2", "--name", "before", "--yes")
+    assert not list((host.root / "var/lib/girginosvm/storage").glob("*.memory"))
 
 
 def test_uefi_variables_move_with_vm(voting_cluster: LabCluster, vm_addresses: dict[str, str]) -> None:

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from girginosvm.hypervisor.cloud_init_iso import build_iso
+from tests.e2e.test_vm_changes import Guest
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.efi_disks import PROGRAMS, efi_disk
 from tests.support.lab.lab_host import LabHost
@@ -124,3 +126,40 @@ def test_vm_with_dedicated_core_secure_boot_and_tpm_migrates() -> None:
         printed = len(first.run_text("vm", "serial", "all"))
         first("vm", "start", "all")
         assert wait_for_firmware(second, "all", started, REFUSED, after=printed) == started
+
+
+@pytest.mark.soak
+def test_dedicated_vm_moves_back_and_forth_with_iso_and_snapshots(tiny: Path, tmp_path: Path) -> None:
+    with LabCluster(2) as lab:
+        lab.start_nodes(tiny)
+        lab.join("h2")
+        first, second = lab.nodes.values()
+        (tmp_path / "tools.iso").write_bytes(build_iso({"readme": b"from the drive"}))
+        first("image", "upload", "tools", "--file", str(tmp_path / "tools.iso"))
+        options = ("--image", "tiny", "--network", "lab", "--node", "h1", "--plan", "vds-1", "--no-start")
+        vm = first("vm", "create", "web", *options)["vm"]
+        first("vm", "disk", "add", "web", "--size", "1")
+        first("vm", "set", "web", "--iso", "tools")
+        first("vm", "start", "web")
+        guest = Guest(first)
+        guest.wait_for_boot()
+        state = "sync; echo 3 >/proc/sys/vm/drop_caches; cat /disk/state; head -c 4 /dev/vdc"
+        for name, memory in (("cold", ()), ("warm", ("--memory",)), ("", ())):
+            guest.run(f"echo {name or 'last'} | tee /disk/state >/dev/vdc; sync")
+            if name:
+                first("vm", "snapshot", "create", "web", "--name", name, *memory)
+        wait_until(lambda: len(first("node", "numa")) == 2, 90, "the report of h2")
+        for target in ("h2", "h1", "h2"):
+            pool = lab.hosts[target].root / "var/lib/girginosvm/storage"
+            wait_until(lambda pool=pool: not list(pool.glob(f"{vm}*")), 60, "the old files to be deleted")
+            first("vm", "migrate", "web", "--target", target, timeout=300)
+            assert guest.run(state) == "last last"
+        first("vm", "snapshot", "revert", "web", "--name", "warm", "--yes")
+        assert guest.run(state) == "warm warm"
+        assert allowed_cpus(qemu_of(second, "web")) == set(first("vm", "show", "web")["pinning"]["cpus"])
+        first("vm", "snapshot", "revert", "web", "--name", "cold", "--yes")
+        guest.wait_for_boot()
+        assert guest.run(state) == "cold cold"
+        first("vm", "stop", "web", "--force")
+        for disk in first("vm", "show", "web")["disks"]:
+            lab.hosts["h2"].run("qemu-img", "check", f"{lab.hosts['h2'].root}{disk['path']}")

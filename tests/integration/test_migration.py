@@ -26,7 +26,10 @@ from tests.support.vm_pair import (
 # Driver methods that the source calls, and those of the target.
 SOURCE_METHODS = ("prepare_source", "send", "progress", "cancel", "discard")
 TARGET_METHODS = ("prepare_target",)
-MIGRATION_FAILPOINTS = tuple(
+SNAPSHOT_FAILPOINTS = tuple(
+    f"agent/snapshots.{method}:{side}" for method in ("send", "receive") for side in ("before", "after")
+)
+MIGRATION_FAILPOINTS = SNAPSHOT_FAILPOINTS + tuple(
     f"agent/migrations.{method}:{side}" for method in SOURCE_METHODS + TARGET_METHODS for side in ("before", "after")
 )
 
@@ -92,6 +95,29 @@ def test_vm_moves_between_pools_of_different_kinds(pair: Pair, vm: str) -> None:
     wait_until_empty(second, vm)
 
 
+def test_snapshots_move_with_vm(pair: Pair, vm: str) -> None:
+    first, second = pair.values()
+    with host_of(first).edit("contents") as contents:
+        contents[disks_of(first, vm)[0]] = "old data"
+    wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/snapshots", {"name": "old"}))
+    assert wait_for_end(first, migrate(first, vm))["state"] == "done"
+    assert wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/snapshots/old/revert", {}))["state"] == "done"
+    assert second.host_state()["contents"][disks_of(second, vm)[0]] == "old data"
+    wait_until_empty(first, vm)
+
+
+def test_migration_is_cancelled_while_snapshots_are_sent(pair: Pair, vm: str) -> None:
+    first, second = pair.values()
+    wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/snapshots", {}))
+    host_of(second).delay("snapshots.receive", 600_000)
+    answer = migrate(first, vm)
+    first.wait_for(f"/v1/operations/{answer['operation']}", lambda reply: reply["step_said"]["code"] == "step.copying")
+    first.call("POST", f"/v1/vms/{vm}/migrate-cancel", {})
+    assert wait_for_end(first, answer)["problem"]["code"] == "migration-cancelled"
+    host_of(second).delay("snapshots.receive", 0)
+    wait_until_empty(second, vm)
+
+
 def serial_log_of(node: Node, vm: str) -> Path:
     return node.root / f"var/lib/girginosvm/serial/{vm}.log"
 
@@ -152,7 +178,9 @@ def start_slow_migration(node: Node, vm: str) -> Any:
 @pytest.mark.parametrize("point", kill_points(MIGRATION_FAILPOINTS))
 def test_killed_process_leaves_vm_on_one_node(pair: Pair, vm: str, point: str) -> None:
     first = pair["n1"]
-    victim = pair["n2" if "_target" in point else "n1"]
+    victim = pair["n2" if "_target" in point or "receive" in point else "n1"]
+    if point in SNAPSHOT_FAILPOINTS:
+        wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/snapshots", {"name": "kept"}))
     if "cancel" in point:
         answer = start_slow_migration(first, vm)
         (first.root / "fuse").write_text(point)

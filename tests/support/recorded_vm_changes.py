@@ -104,7 +104,7 @@ def _record_repairs(log: LogRecorder, vm: str) -> None:
 def _record_snapshots(log: LogRecorder, vm: str) -> None:
     _do(log, CreateSnapshot(vm=vm, name="one", memory=True))
     log.expect_refusal("snapshot-exists", CreateSnapshot(vm=vm, name="one"))
-    log.expect_refusal("vm-has-snapshots", MigrateVm(vm=vm))
+    log.expect_refusal("vm-has-snapshots", MigrateVm(vm=vm, pool=log.id("pool", "fast")))
     _do(log, RevertSnapshot(vm=vm, snapshot="one"))
     _do(log, CloneVm(vm=vm, name="copy", snapshot="one"))
     _do(log, CloneVm(vm=vm, name="half"), problem_code="program-failed", problem="qemu-img failed")

@@ -25,10 +25,10 @@ from girginosvm.state.tx import Tx
     examples=("girginosvm vm migrate web01 --target node2",),
 )
 class MigrateVm(Command, frozen=True, kw_only=True):
-    """The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end, and continues
-    on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be stopped or rebooted;
-    `vm migrate-cancel` ends the migration. With `--to-pool` alone, only its disks move, on the same node; the VM may be
-    off then."""
+    """The VM keeps running, with its disks, snapshots, addresses and connections. It pauses for a moment at the end,
+    and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be stopped
+    or rebooted; `vm migrate-cancel` ends the migration. With `--to-pool` alone, only its disks move, on the same node;
+    the VM may be off then."""
 
     vm: VmRef
     target: Annotated[

@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.pool_paths import default_format, disk_path
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.storage import service as storage
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -66,3 +67,10 @@ def new_disks(db: Reader | Tx, migration: Row, generation: int) -> tuple[NewDisk
         path = devices.get(disk["n"]) or target_path(pool, vm, disk["n"], generation + 1, disk_format)
         disks.append(NewDisk(disk["n"], disk["path"], path, disk_format, disk["size_bytes"], pool, bool(devices)))
     return tuple(disks)
+
+
+def new_memory_paths(db: Reader | Tx, migration: Row, generation: int) -> dict[str, str]:
+    """The files with saved memory after a migration, by snapshot, the oldest first. Named like the disks."""
+    vm, pool = migration["vm"], storage.get_pool(db, migration["pool"])["path"]
+    rows = (row for row in snapshots_of(db, vm) if row["memory_path"])
+    return {row["id"]: f"{pool}/{vm}-{row['id']}-{generation + 1}.memory" for row in rows}

@@ -13,10 +13,11 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.messages import event_text, message
-from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks
+from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -94,6 +95,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         new, used_replicas = new_disks(tx, migration, row["generation"]), replicas.uses_replicas(tx, self.vm)
         kind = LeftoverKind.DISKS_REPLACED if target == self.node else LeftoverKind.MOVED
         _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
+        move_snapshots(tx, self.vm, target, migration["pool"], new_memory_paths(tx, migration, row["generation"]))
         tx.execute("UPDATE vm SET node = ?, generation = ? WHERE id = ?", (target, generation, self.vm))
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:
@@ -159,7 +161,9 @@ class EndMigration(Command, frozen=True, kw_only=True):
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))
         if tx.one("SELECT 1 FROM node WHERE id = ?", (target,)):
             kind = LeftoverKind.DISKS_REPLACED if target == migration["source"] else LeftoverKind.NOT_ARRIVED
-            _leave(tx, row, target, _incomplete_disks(tx, migration, new), kind)
+            paths = new_memory_paths(tx, migration, row["generation"]).values()
+            memory = (LeftoverDisk(path, migration["pool"], 0, "") for path in paths)
+            _leave(tx, row, target, (*_incomplete_disks(tx, migration, new), *memory), kind)
         if target != migration["source"]:
             replicas.discard_copy(tx, self.vm, target)  # the VM never ran there
         elif new[0].is_replicated:
@@ -174,11 +178,13 @@ class EndMigration(Command, frozen=True, kw_only=True):
 
 
 def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
-    """The disks of a VM that replaces them by others."""
-    return tuple(
+    """The disks of a VM that replaces them by others, and its saved memory."""
+    disks = tuple(
         LeftoverDisk(disk["path"], disk["pool"], disk["size_bytes"], "" if disk["full_copy"] else disk["image"])
         for disk in tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
     )
+    rows = (row for row in snapshots_of(tx, vm) if row["memory_path"])
+    return (*disks, *(LeftoverDisk(row["memory_path"], row["pool"], 0, "") for row in rows))
 
 
 def _incomplete_disks(tx: Tx, migration: Row, disks: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:

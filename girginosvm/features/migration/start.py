@@ -12,7 +12,7 @@ from girginosvm.features.node.placement_types import PlacementRequest, Placement
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.snapshot.service import require_no_snapshots
+from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
@@ -38,17 +38,14 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             "migration-unsupported",
             f"cannot migrate VM {row['name']}: it was adopted, and its disks are outside all storage pools",
         )
-    require_no_snapshots(db, row, "be moved or replicated")
-    options = get_options(db, row["id"])
-    if options.iso:
-        hint = f'girginosvm vm set {row["name"]} --iso ""'
-        raise Conflict("migration-unsupported", f"cannot move VM {row['name']}: it has an ISO image", hint=hint)
+    if pool and default_format(storage.get_pool(db, pool)["path"]) != "qcow2":
+        require_no_snapshots(db, row, "move to LVM")
     if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row["id"],)):
         detail = f"cannot move VM {row['name']}: it has new devices that need a restart"
         raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row['name']}")
     request = PlacementRequest(
         memory_bytes=row["memory_bytes"],
-        disk_bytes=sum(disk["size_bytes"] for disk in disks),
+        disk_bytes=sum(disk["size_bytes"] for disk in disks) + snapshot_bytes(db, row),
         pool=pool or disks[0]["pool"],
         firmware=row["firmware"],
         node=target,
@@ -59,7 +56,7 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row["id"]))
         ),
     )
-    return with_requirements(db, request, options, pinnings.demand_of(db, row), row["id"])
+    return with_requirements(db, request, get_options(db, row["id"]), pinnings.demand_of(db, row), row["id"])
 
 
 def choose_node(tx: Tx, row: Row, *, target: str = "", pool: str = "") -> PlacementResult:
@@ -97,6 +94,8 @@ def start_migration(
     for disk in disks:
         if disk["image"] and not disk["full_copy"] and needs_images:
             images.request_copy(tx, disk["image"], target)
+    if iso := get_options(tx, vm).iso:
+        images.request_copy(tx, iso, target)
     _insert_migration(
         tx,
         row,
@@ -107,7 +106,7 @@ def start_migration(
         bandwidth_mib_s=bandwidth_mib_s,
         memory_bytes=row["memory_bytes"],
         vcpu=row["vcpu"],
-        disk_bytes=0 if is_replicated else sum(disk["size_bytes"] for disk in disks),
+        disk_bytes=0 if is_replicated else sum(disk["size_bytes"] for disk in disks) + snapshot_bytes(tx, row),
     )
     names = {"source": nodes.node_name(tx, row["node"]), "target": nodes.node_name(tx, target)}
     step = message("step.target-prepares", node=names["target"]).stored_text
@@ -123,6 +122,10 @@ def start_disk_copy(
 
     The VM is running, or off. It can't be started or stopped meanwhile.
     """
+    require_no_snapshots(tx, row, "be replicated" if kind == "vm.replicate" else "change its pool on the same node")
+    if kind == "vm.replicate" and get_options(tx, row["id"]).iso:
+        hint = f'girginosvm vm set {row["name"]} --iso ""'
+        raise Conflict("migration-unsupported", f"cannot replicate VM {row['name']}: it has an ISO image", hint=hint)
     if row["power"] == "on":
         _require_running(tx, row)
     _require_no_leftover(tx, row, row["node"])

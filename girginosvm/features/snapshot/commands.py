@@ -33,8 +33,12 @@ def _hardware(tx: Tx, vm: Row) -> str:
     nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm["id"],))
     options = get_options(tx, vm["id"])
     parts = (vm["vcpu"], vm["memory_bytes"], vm["firmware"], options.iso, options.instance)
-    pinning = find_pinning(tx, vm["id"], vm["node"])  # libvirt would restore the guest on the cores that it had
-    rare = (options.secure_boot and "secure-boot", options.tpm and "tpm", pinning and msgspec.json.encode(pinning))
+    pinning = find_pinning(tx, vm["id"], vm["node"])
+    rare = (
+        options.secure_boot and "secure-boot",
+        options.tpm and "tpm",
+        pinning and msgspec.json.encode(pinning.layout).decode(),
+    )
     return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
@@ -113,8 +117,8 @@ def plan_snapshot(tx: Tx, vm: Row, *, name: str = "", note: str = "", memory: bo
     examples=("girginosvm vm snapshot create web01 --name pre-upgrade",),
 )
 class CreateSnapshot(Command, frozen=True, kw_only=True):
-    """The guest agent, if there is one, flushes the file systems first. A VM with snapshots cannot move to another node
-    or get other disks. A snapshot is no backup: it is lost with the disk."""
+    """The guest agent, if there is one, flushes the file systems first. A VM with snapshots cannot be replicated or get
+    other disks. A snapshot is no backup: it is lost with the disk."""
 
     vm: VmRef
     name: Annotated[

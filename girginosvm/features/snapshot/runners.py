@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import Final
 
+from msgspec.structs import replace
+
 from girginosvm.core.errors import HostError
 from girginosvm.core.units import format_size
 from girginosvm.core.vm_types import SnapshotSpec
@@ -40,7 +42,8 @@ async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskRe
 
 
 async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
-    await work.node.host.snapshots.revert(_spec(work, task.id, task.memory_path))
+    spec = replace(_spec(work, task.id, task.memory_path), domain=work.steps.domain_spec(work.vm))
+    await work.node.host.snapshots.revert(spec)
 
 
 async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:

@@ -49,3 +49,16 @@ def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> N
     """Its space is booked in the pool of the VM's disks."""
     pool = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))[0]["pool"]
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
+
+
+def snapshot_bytes(db: Reader | Tx, vm: Row) -> int:
+    """The space that the snapshots of a VM need in another pool."""
+    rows = snapshots_of(db, vm["id"])
+    return sum(row["booked_bytes"] + (vm["memory_bytes"] if row["memory_path"] else 0) for row in rows)
+
+
+def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str, str]) -> None:
+    """Record that they are on another node now. ``memory_paths`` has the new files, by snapshot."""
+    for row in snapshots_of(tx, vm):
+        tx.execute("DELETE FROM snapshot WHERE id = ?", (row["id"],))  # triggers move the booked space
+        tx.insert("snapshot", **row | {"node": node, "pool": pool, "memory_path": memory_paths.get(row["id"], "")})

@@ -41,8 +41,8 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS 
   ifnull((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = vm.id), 0) AS disk_bytes,
   ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '') AS addresses,
   ifnull((SELECT group_concat(mac, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id), '') AS macs,
-  ifnull((SELECT network.name FROM vm_nic JOIN network ON network.id = vm_nic.network
-    WHERE vm_nic.vm = vm.id ORDER BY vm_nic.n LIMIT 1), '') AS network,
+  ifnull((SELECT group_concat(network.name, ' ' ORDER BY vm_nic.n) FROM vm_nic
+    JOIN network ON network.id = vm_nic.network WHERE vm_nic.vm = vm.id), '') AS network,
   replace(replace(trim(vm.tags, '[]'), '"', ''), ',', ' ') AS tags, vm.external_id,
   ifnull((SELECT image.name FROM image WHERE image.id = vm.image), vm.image_name) AS image,
   vm.firmware, ifnull(found.acceleration, '') AS acceleration,
@@ -88,7 +88,7 @@ COLUMNS: Final = {
 }
 
 INDEXED: Final = frozenset({"name"})
-SEVERAL: Final = frozenset({"addresses", "macs", "tags"})
+SEVERAL: Final = frozenset({"addresses", "macs", "network", "tags"})
 
 
 class _Overlay(msgspec.Struct, frozen=True):
@@ -145,7 +145,7 @@ def _vm_fields(row: dict[str, Any], overlay: _Overlay) -> dict[str, Any]:
         "disk_gb": row["disk_bytes"] // GIB,
         "addresses": row["addresses"].split(),
         "macs": row["macs"].split(),
-        "network": row["network"],
+        "network": row["network"].partition(" ")[0],
         "tags": row["tags"].split(),
         "external_id": row["external_id"],
         "image": row["image"],

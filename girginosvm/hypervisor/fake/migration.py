@@ -21,7 +21,7 @@ from girginosvm.hypervisor.fake.state import FakeHostState
 
 
 class FakeMigrations:
-    """The interface ``Migrations``. On one socket the target receives the definition, on the other one the log."""
+    """The interface ``Migrations``. The target receives the definition in place of libvirt."""
 
     def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
         self._state = state
@@ -33,7 +33,7 @@ class FakeMigrations:
         """See ``Migrations``. The path is short, as sockets need it (unix(7))."""
         digest = hashlib.sha256(f"{self._state.path}/{vm}/{is_target}".encode()).hexdigest()[:16]
         path = Path(tempfile.gettempdir()) / f"girginosvm-{digest}"
-        return {"libvirt": str(path), "log": f"{path}-log"}
+        return {"libvirt": str(path), "log": f"{path}-log", "snapshots": f"{path}-snap"}
 
     async def prepare_source(self, vm: str) -> None:
         """See ``Migrations``."""

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import time
 import zlib
+from asyncio import StreamReader, StreamWriter
+from collections.abc import Callable
+
+import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DiskSpec, DomainSpec, PowerState
-from girginosvm.core.vm_types import Consistency, Counters, SnapshotSpec
+from girginosvm.core.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.host_counters import read_host_counters
@@ -83,6 +87,26 @@ class FakeSnapshots:
         found = self._state.section("snapshots")[snapshot] if snapshot else self._state.section("contents")
         with self._state.edit("contents") as contents:
             contents[target.path] = found.get(source.path, "")
+
+    async def send(
+        self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter, on_progress: Callable[[int], None]
+    ) -> None:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.send")
+        snapshots = self._state.section("snapshots")
+        contents = {name: [snapshots[name][disk.path] for disk in files.disks] for name in files.ids}
+        writer.write(msgspec.json.encode(contents) + b"\n")
+        if await reader.readline() != b"\n":
+            raise HostError("channel-failed", "the target did not take the snapshots: the connection was closed")
+        on_progress(100)
+
+    async def receive(self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter) -> None:
+        """See ``Snapshots``."""
+        await self._state.apply_faults("snapshots.receive")
+        paths, received = [disk.path for disk in files.disks], msgspec.json.decode(await reader.readline())
+        with self._state.edit("snapshots") as snapshots:
+            snapshots.update({name: dict(zip(paths, received[name], strict=True)) for name in files.ids})
+        writer.write(b"\n")
 
 
 class FakeGuestAgents:

@@ -57,6 +57,7 @@ class LibvirtMigrations:
         return {
             "libvirt": control if is_target else _control_path(vm, "libvirt"),
             "log": _control_path(vm, "log"),
+            "snapshots": _control_path(vm, "snapshots"),
             "memory": _socket_path(vm, "memory"),
             "disks": _socket_path(vm, "disks"),
         }

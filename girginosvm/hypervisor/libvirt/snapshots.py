@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -19,12 +20,14 @@ import msgspec
 
 from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DiskSpec
-from girginosvm.core.vm_types import Consistency, SnapshotSpec
+from girginosvm.core.host_types import DiskSpec, DomainSpec
+from girginosvm.core.vm_types import Consistency, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.domain_xml import parse_domain, sockets_and_logs
+from girginosvm.hypervisor.libvirt.domain_xml import parse_domain, set_disk_path, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
+from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
+from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
 from girginosvm.hypervisor.storage import qemu_img
 
 _TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest
@@ -83,6 +86,16 @@ class LibvirtSnapshots:
     async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
         """See ``Snapshots``."""
         await qemu_img.convert(source, target, snapshot=snapshot)
+
+    async def send(
+        self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter, on_progress: Callable[[int], None]
+    ) -> None:
+        """See ``Snapshots``."""
+        await send_files(files, reader, writer, on_progress)
+
+    async def receive(self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter) -> None:
+        """See ``Snapshots``."""
+        await receive_files(files, reader, writer)
 
     async def _open_paths(self, vm: str) -> frozenset[str]:
         """A disk that was added without a free slot is not open before the next start."""
@@ -173,9 +186,35 @@ def _save_memory(domain: Any, path: str) -> None:
 
 def _load_memory(connection: Any, spec: SnapshotSpec) -> None:
     """With libvirt's flag for a paused guest, it could not be told from one that a migration has paused."""
-    create_directories(connection, *sockets_and_logs(connection.saveImageGetXMLDesc(spec.memory_path, 0)))
-    connection.restoreFlags(spec.memory_path, None, libvirt.VIR_DOMAIN_SAVE_RUNNING)
+    definition = connection.saveImageGetXMLDesc(spec.memory_path, libvirt.VIR_DOMAIN_SAVE_IMAGE_XML_SECURE)
+    if spec.domain is not None:
+        definition = _on_this_host(definition, spec.domain)
+    create_directories(connection, *sockets_and_logs(definition))
+    connection.restoreFlags(spec.memory_path, definition, libvirt.VIR_DOMAIN_SAVE_RUNNING)
     require_running(connection, spec.vm).suspend()
+
+
+def _on_this_host(definition: str, spec: DomainSpec) -> str:
+    """Return a saved definition with the present paths and processors. Those it had may be another VM's by now."""
+    root = ET.fromstring(definition)
+    paths = {disk.target: disk.path for disk in (*spec.disks, *spec.drives)}
+    for disk in root.iterfind("devices/disk"):
+        for chain in disk.findall("backingStore"):  # libvirt reads it from the file
+            disk.remove(chain)
+        for target in disk.iterfind("target"):
+            if path := paths.get(target.get("dev", "")):
+                set_disk_path(disk, path)
+    for elements, attribute, path in (
+        ("*/source[@mode='bind'][@path]", "path", spec.serial_socket),
+        ("*/log", "file", spec.serial_log),
+        ("graphics[@socket]", "socket", spec.vnc_socket),
+        ("graphics/listen", "socket", spec.vnc_socket),
+    ):
+        for element in root.iterfind(f"devices/{elements}"):
+            if Path(element.get(attribute, "")).name == Path(path).name:
+                element.set(attribute, path)
+    set_host_tuning(root, spec.tuning)
+    return ET.tostring(root, encoding="unicode")
 
 
 def _delete(domain: Any, spec: SnapshotSpec) -> None:

@@ -32,6 +32,7 @@ from girginosvm.hypervisor import selinux
 PORTS: Final = range(49152, 49216)
 LIBVIRT_SOCKET: Final = "libvirt"  # the name of the connection that controls the target's libvirt
 LOG_SOCKET: Final = "log"  # the connection between both agents that carries the serial console log
+SNAPSHOTS_SOCKET: Final = "snapshots"  # likewise
 _HANDSHAKE_TIMEOUT_S: Final = 10.0
 # As long as libvirt waits for the other libvirt. It also limits how long the target may accept no data at all.
 _DEAD_PEER_S: Final = 30
@@ -100,7 +101,7 @@ def _listen_for_libvirt(settings: ChannelSettings) -> int:
     for name, path in settings.sockets.items():
         Path(path).unlink(missing_ok=True)
         # QEMU must not reach the target's libvirt, with which it could do anything there.
-        is_for_qemu = name not in (LIBVIRT_SOCKET, LOG_SOCKET)
+        is_for_qemu = name not in (LIBVIRT_SOCKET, LOG_SOCKET, SNAPSHOTS_SOCKET)
         listener = selinux.create_socket_for_qemu() if is_for_qemu else socket.socket(socket.AF_UNIX)
         os.fchmod(listener.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the mode that bind() gives the file
         listener.bind(path)

@@ -211,8 +211,13 @@ def simulate(scenario, seed=1):
         stack.enter_context(patch("girginosvm.hypervisor.fake.replicas._link", lambda spec: cluster.links[spec.vm]))
         for module in ("replicas", "domains"):
             stack.enter_context(patch(f"girginosvm.hypervisor.fake.{module}._POLL_S", TICK_S))
-        for name in ("ChannelProcess", "SerialLogSender", "SerialLogReceiver"):
-            stack.enter_context(patch(f"girginosvm.features.migration.reconciler.{name}", NoEffect))
+        for name in (
+            "reconciler.ChannelProcess",
+            "reconciler.SerialLogReceiver",
+            "source.ChannelProcess",
+            "source.SerialLogSender",
+        ):
+            stack.enter_context(patch(f"girginosvm.features.migration.{name}", NoEffect))
         result = await scenario(cluster)
         bugs = [line for node in cluster.nodes for line in node.output.getvalue().splitlines() if "bug" in line]
         assert not bugs, bugs[0]

@@ -2,6 +2,7 @@
 
 import argparse
 import io
+import json
 import re
 import sys
 from pathlib import Path
@@ -261,4 +262,4 @@ def test_sizes_in_help_are_accepted(unit: str) -> None:
 def test_required_option_is_accepted_by_any_of_its_names(options: str, agent, run_cli) -> None:
     agent.on("POST", "/v1/plans", (201, {"name": "small"}))
     assert run_cli(f"plan add small {options}").code == 0
-    assert agent.requests[-1].body == {"name": "small", "vcpu": 2, "memory_mb": 1024}
+    assert json.loads(agent.requests[-1].body) == {"name": "small", "vcpu": 2, "memory_mb": 1024}

@@ -1,0 +1,32 @@
+"""Writes the end of a migration to the log."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
+from girginosvm.features.context import NodeContext
+from girginosvm.features.migration.reports import CompleteMigration, EndMigration
+from girginosvm.state.sqlite import Row
+
+_RETRY_S: Final = 0.5
+
+
+async def propose_until_known(context: NodeContext, command: CompleteMigration | EndMigration) -> None:
+    """Repeat without a pause of the queue: until the log has the entry, the VM is paused or takes no requests."""
+    while True:
+        try:
+            await context.propose(command)
+            return
+        except (NoQuorum, OutcomeUnknown, Unavailable):
+            await asyncio.sleep(_RETRY_S)
+
+
+async def end_migration(context: NodeContext, row: Row, problem: Problem) -> None:
+    """The VM stays where it is."""
+    context.log.warning("migration.ended", vm=row["vm"], code=problem.code, detail=problem.detail)
+    reason = {"problem_code": problem.code[:64], "problem": problem.detail[:1000]}
+    await propose_until_known(
+        context, EndMigration(vm=row["vm"], node=context.node, generation=row["generation"], **reason)
+    )

@@ -1,0 +1,75 @@
+"""Moves the snapshots of a VM along with it. They are complete on the target before libvirt copies its disks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import VolumeSpec
+from girginosvm.core.units import MIB
+from girginosvm.core.vm_types import SnapshotFiles
+from girginosvm.features.snapshot.service import snapshots_of
+from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.hypervisor.vm_drivers import Snapshots
+from girginosvm.state.reader import Reader
+
+
+def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], mib_s: int = 0) -> SnapshotFiles:
+    """``vm`` has its disks on this node."""
+    disks = tuple(
+        VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
+        for d in vm.disks
+    )
+    ids = tuple(row["id"] for row in snapshots_of(reader, vm.id))
+    return SnapshotFiles(ids=ids, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
+
+
+class SnapshotReceiver:
+    """Listens on the target, for one connection: later the guest's data is in the same files."""
+
+    def __init__(self, socket: str, driver: Snapshots, files: SnapshotFiles) -> None:
+        self._socket, self._driver, self._files = socket, driver, files
+        self._server: asyncio.Server | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        """Listen. Raises HostError."""
+        try:
+            Path(self._socket).unlink(missing_ok=True)
+            self._server = await asyncio.start_unix_server(self._accept, self._socket, limit=4 * MIB)
+        except OSError as error:
+            raise HostError("channel-failed", f"cannot receive the snapshots: {error}") from error
+
+    async def close(self) -> None:
+        """Stop listening. No file is created afterwards."""
+        if self._server is not None:
+            self._server.close()
+        Path(self._socket).unlink(missing_ok=True)
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self._task is None:
+            self._task = asyncio.create_task(self._receive(reader, writer))
+        else:
+            writer.close()
+
+    async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer):
+            await self._driver.receive(self._files, reader, writer)
+
+
+async def send_snapshots(
+    socket: str, driver: Snapshots, files: SnapshotFiles, on_progress: Callable[[int], None]
+) -> None:
+    """Return when the target has all of them on its disk. Raises HostError."""
+    try:
+        reader, writer = await asyncio.open_unix_connection(socket)
+        with contextlib.closing(writer):
+            await driver.send(files, reader, writer, on_progress)
+    except OSError as error:
+        raise HostError("channel-failed", f"cannot send the snapshots: {error}") from error

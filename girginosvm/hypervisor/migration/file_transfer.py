@@ -1,0 +1,72 @@
+"""Copies a sparse file over a connection.
+
+Each block has its offset (8 bytes) and length (4 bytes) before it. The last block is empty, and its offset is the size.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import struct
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+from girginosvm.core.durable_files import fsync_path
+from girginosvm.core.units import MIB
+
+_HEADER: Final = struct.Struct(">QI")
+BLOCK_BYTES: Final = MIB
+
+
+async def send_file(path: str, writer: asyncio.StreamWriter, mib_s: int, on_sent: Callable[[int], None]) -> None:
+    """Send the file up to the size that it has now. ``mib_s``: 0 is no limit. Raises OSError."""
+    with open(path, "rb", buffering=0) as file:  # noqa: ASYNC230
+        size, started_s, sent_bytes = os.fstat(file.fileno()).st_size, time.monotonic(), 0
+        for offset, length in _blocks(file.fileno(), size):
+            data = await asyncio.to_thread(os.pread, file.fileno(), length, offset)
+            writer.write(_HEADER.pack(offset, len(data)) + data)
+            await writer.drain()
+            sent_bytes += len(data)
+            on_sent(len(data))
+            if mib_s:
+                await asyncio.sleep(started_s + sent_bytes / (mib_s * MIB) - time.monotonic())
+    writer.write(_HEADER.pack(size, 0))
+    await writer.drain()
+
+
+def _blocks(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
+    """Offset and length of each block outside the holes (lseek(2))."""
+    offset = 0
+    while offset < size:
+        try:
+            offset = os.lseek(descriptor, offset, os.SEEK_DATA)
+            end = min(size, os.lseek(descriptor, offset, os.SEEK_HOLE))
+        except OSError as error:
+            if error.errno == errno.ENXIO:  # only a hole follows
+                return
+            raise
+        yield from ((start, min(BLOCK_BYTES, end - start)) for start in range(offset, end, BLOCK_BYTES))
+        offset = end
+
+
+async def receive_file(path: str, reader: asyncio.StreamReader) -> None:
+    """Replace the content of a file, and flush it. A new file is for root only. Raises OSError, or EOFError if the
+    connection ends early."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
+    with open(descriptor, "wb") as file:  # noqa: ASYNC230
+
+        def write(offset: int, data: bytes) -> None:
+            file.seek(offset)
+            file.write(data)
+
+        while True:
+            offset, length = _HEADER.unpack(await reader.readexactly(_HEADER.size))
+            if not length:
+                break
+            await asyncio.to_thread(write, offset, await reader.readexactly(length))
+        await asyncio.to_thread(file.truncate, offset)
+    for written in (Path(path), Path(path).parent):
+        await asyncio.to_thread(fsync_path, written)

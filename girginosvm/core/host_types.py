@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.network_types import FirewallSpec
 from girginosvm.core.tuning_types import Tuning
 
 # The serial numbers of a VM's cloud-init seed and of its drive begin with these.
@@ -176,82 +175,6 @@ class DiskCopySpec(msgspec.Struct, frozen=True, kw_only=True):
     detect_zeroes: bool = False
 
 
-class ReplicaNode(msgspec.Struct, frozen=True):
-    """A host with a copy of the disks. ``number`` is its node id in DRBD, which never changes."""
-
-    id: str
-    number: int
-    address: str
-
-
-class ReplicaDisk(msgspec.Struct, frozen=True):
-    """A replicated disk. QEMU uses ``/dev/drbd<minor>``; the data is in ``backing``, a raw file or a block device."""
-
-    number: int
-    minor: int
-    backing: str
-    size_bytes: int
-
-
-class ReplicaSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """The disks of a VM, which DRBD keeps equal on several hosts: one resource, named after the VM."""
-
-    vm: str
-    node: str  # this host
-    nodes: tuple[ReplicaNode, ...]  # with this host
-    port: int
-    secret: str  # both sides prove that they know it
-    disks: tuple[ReplicaDisk, ...]
-
-
-class ObservedPeer(msgspec.Struct, frozen=True, kw_only=True):
-    """What this host knows of another copy.
-
-    ``connection``: connected, connecting, or off (DRBD has given up: the copies differ, or the connection was closed by
-    hand). ``disk`` as in ``ObservedReplica``, or unknown. ``out_of_sync_bytes``: what one copy lacks of the other.
-    """
-
-    node: str
-    connection: str
-    primary: bool = False
-    disk: str = "unknown"
-    synced_percent: int = 100
-    out_of_sync_bytes: int = 0
-
-
-class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
-    """The disks of a VM that this host replicates.
-
-    ``disk`` is the state of the worst one: up-to-date, consistent, outdated, inconsistent, or missing. ``primary``:
-    this host may write. ``size_bytes`` of all disks together: a larger size is reached when every host has been asked
-    for it, while all copies are connected and one host may write. ``fencing``: writes are suspended when the connection
-    is lost; also true while that is being switched. ``suspended``: this has happened.
-    """
-
-    vm: str
-    primary: bool
-    disk: str
-    size_bytes: int = 0
-    peers: tuple[ObservedPeer, ...] = ()
-    fencing: bool = False
-    suspended: bool = False
-
-    @property
-    def is_connected(self) -> bool:
-        """Whether there is another copy, and it is connected."""
-        return bool(self.peers) and all(peer.connection == "connected" for peer in self.peers)
-
-    @property
-    def has_current_secondary(self) -> bool:
-        """Whether the other copy has every write, and no program there can have it open."""
-        return self.is_connected and all(peer.disk == "up-to-date" and not peer.primary for peer in self.peers)
-
-    @property
-    def is_in_sync(self) -> bool:
-        """Whether both copies are connected and up to date."""
-        return self.is_connected and {self.disk, *(peer.disk for peer in self.peers)} == {"up-to-date"}
-
-
 class DomainEvent(msgspec.Struct, frozen=True):
     """A domain has changed and must be observed again. ``detail`` is for the log only."""
 
@@ -318,77 +241,6 @@ class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
     network_config: str = ""  # network-config version 2, YAML
     instance: int = 0  # cloud-init runs again when this changes
     network_only: bool = False  # then it only configures the network
-
-
-class BridgeSpec(msgspec.Struct, frozen=True):
-    """A bridge that must exist. With ``nat`` the host owns ``gateway``, and routes and masquerades ``cidr``.
-    ``routed`` has other networks that the host routes there."""
-
-    name: str
-    cidr: str = ""
-    gateway: str = ""
-    nat: bool = False
-    mtu: int = 1500
-    routed: tuple[str, ...] = ()
-
-
-class ObservedBridge(msgspec.Struct, frozen=True, rename={"managed": "ours", "learns_unfiltered": "learns_unseen"}):
-    """An observed bridge with its addresses (``192.0.2.1/24``) and ports.
-
-    * ``learns_unfiltered``: it also learns MAC addresses from frames that no filter has checked (IEEE 802.1Q 8.6.3)
-    * ``nat``: our NAT rules for it exist
-    * ``mac_moves``: its MAC address changes with its ports
-    * ``changed``: it belongs to the host, and girginosvm has changed it
-    """
-
-    name: str
-    up: bool
-    addresses: tuple[str, ...] = ()
-    ports: tuple[str, ...] = ()
-    mtu: int = 1500
-    managed: bool = False
-    learns_unfiltered: bool = False
-    nat: bool = False
-    mac_moves: bool = False
-    changed: bool = False
-
-
-class HostNetwork(msgspec.Struct, frozen=True):
-    """A network that the host itself uses: ``address`` of the host is in it, or, if empty, a route leads there."""
-
-    cidr: str
-    device: str
-    address: str = ""
-
-
-class HostNetworkUsage(msgspec.Struct, frozen=True):
-    """Device names and networks that new bridges must not take from the host. ``devices`` are not bridges."""
-
-    devices: tuple[str, ...] = ()
-    networks: tuple[HostNetwork, ...] = ()
-
-
-class InterfaceFilter(msgspec.Struct, frozen=True):
-    """What one tap may send: frames from this MAC address, with these IP addresses or IPv6 prefixes. Without addresses,
-    something else assigns them. ``revision`` counts the changes of the VM's firewall."""
-
-    tap: str
-    mac: str
-    addresses: tuple[str, ...]
-    firewall: FirewallSpec | None = None
-    revision: int = 0
-
-
-class ManagementEndpoints(msgspec.Struct, frozen=True):
-    """Endpoints that guests must not reach: the management ports of all nodes.
-
-    ``addresses`` are those of the nodes. ``ports`` are TCP ports from the settings, besides the default ones. ``taps``
-    are interfaces of guests on this host that are not named ``gvm*``.
-    """
-
-    addresses: tuple[str, ...] = ()
-    ports: tuple[int, ...] = ()
-    taps: tuple[str, ...] = ()
 
 
 class HostFacts(msgspec.Struct, frozen=True, kw_only=True):

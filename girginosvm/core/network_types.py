@@ -1,4 +1,4 @@
-"""Types of firewalls, routing and neighbour discovery, which features and drivers share."""
+"""Types of bridges, firewalls, routing and neighbour discovery, which features and drivers share."""
 
 from __future__ import annotations
 
@@ -111,3 +111,74 @@ class RouterAdvertisement(msgspec.Struct, frozen=True):
     prefix: str
     mtu: int = 1500
     dns: tuple[str, ...] = ()
+
+
+class BridgeSpec(msgspec.Struct, frozen=True):
+    """A bridge that must exist. With ``nat`` the host owns ``gateway``, and routes and masquerades ``cidr``.
+    ``routed`` has other networks that the host routes there."""
+
+    name: str
+    cidr: str = ""
+    gateway: str = ""
+    nat: bool = False
+    mtu: int = 1500
+    routed: tuple[str, ...] = ()
+
+
+class ObservedBridge(msgspec.Struct, frozen=True, rename={"managed": "ours", "learns_unfiltered": "learns_unseen"}):
+    """An observed bridge with its addresses (``192.0.2.1/24``) and ports.
+
+    * ``learns_unfiltered``: it also learns MAC addresses from frames that no filter has checked (IEEE 802.1Q 8.6.3)
+    * ``nat``: our NAT rules for it exist
+    * ``mac_moves``: its MAC address changes with its ports
+    * ``changed``: it belongs to the host, and girginosvm has changed it
+    """
+
+    name: str
+    up: bool
+    addresses: tuple[str, ...] = ()
+    ports: tuple[str, ...] = ()
+    mtu: int = 1500
+    managed: bool = False
+    learns_unfiltered: bool = False
+    nat: bool = False
+    mac_moves: bool = False
+    changed: bool = False
+
+
+class HostNetwork(msgspec.Struct, frozen=True):
+    """A network that the host itself uses: ``address`` of the host is in it, or, if empty, a route leads there."""
+
+    cidr: str
+    device: str
+    address: str = ""
+
+
+class HostNetworkUsage(msgspec.Struct, frozen=True):
+    """Device names and networks that new bridges must not take from the host. ``devices`` are not bridges."""
+
+    devices: tuple[str, ...] = ()
+    networks: tuple[HostNetwork, ...] = ()
+
+
+class InterfaceFilter(msgspec.Struct, frozen=True):
+    """What one tap may send: frames from this MAC address, with these IP addresses or IPv6 prefixes. Without addresses,
+    something else assigns them. ``revision`` counts the changes of the VM's firewall."""
+
+    tap: str
+    mac: str
+    addresses: tuple[str, ...]
+    firewall: FirewallSpec | None = None
+    revision: int = 0
+
+
+class ManagementEndpoints(msgspec.Struct, frozen=True):
+    """Endpoints that guests must not reach: the management ports of all nodes.
+
+    ``addresses`` are those of the nodes. ``ports`` are TCP ports from the settings, besides the default ones. ``taps``
+    are interfaces of guests on this host that are not named ``gvm*``.
+    """
+
+    addresses: tuple[str, ...] = ()
+    ports: tuple[int, ...] = ()
+    taps: tuple[str, ...] = ()

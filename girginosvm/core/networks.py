@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from girginosvm.core.host_types import BridgeSpec, HostNetworkUsage, ObservedBridge
+from girginosvm.core.network_types import BridgeSpec, HostNetworkUsage, ObservedBridge
 
 # No host can have these addresses (RFC 6890).
 _RESERVED: Final = {

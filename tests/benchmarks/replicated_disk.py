@@ -7,7 +7,7 @@ import asyncio
 import re
 import uuid
 
-from girginosvm.core.host_types import ReplicaSpec
+from girginosvm.core.replica_types import ReplicaSpec
 from girginosvm.core.units import MIB
 from tests.benchmarks.result_table import format_range, print_row
 from tests.drivers.drbd_hosts import DrbdReplicaHosts

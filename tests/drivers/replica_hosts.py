@@ -8,17 +8,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
 
-from girginosvm.core.host_types import (
-    DiskSpec,
-    ObservedDomain,
-    ObservedReplica,
-    PowerState,
-    ReplicaDisk,
-    ReplicaNode,
-    ReplicaSpec,
-    VolumeSpec,
-)
+from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState, VolumeSpec
 from girginosvm.core.replica_size import backing_bytes
+from girginosvm.core.replica_types import ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.units import MIB
 from girginosvm.hypervisor.drivers import Replicas
 from girginosvm.hypervisor.fake.devices import FakeVolumes

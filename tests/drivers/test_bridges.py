@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import BridgeSpec, HostNetwork
+from girginosvm.core.network_types import BridgeSpec, HostNetwork
 from girginosvm.features.network.plan import EnsureBridge, RemoveBridge, plan
-from girginosvm.hypervisor.drivers import Bridges
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.net import bridges as net
 from girginosvm.hypervisor.net.bridges import NetlinkBridges, nat_table
+from girginosvm.hypervisor.network_drivers import Bridges
 from girginosvm.hypervisor.process import run_checked
 
 

@@ -13,13 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.host_types import BridgeSpec, InterfaceFilter
-from girginosvm.core.network_types import FirewallSpec, PacketRule
-from girginosvm.hypervisor.drivers import PacketFilter
+from girginosvm.core.network_types import BridgeSpec, FirewallSpec, InterfaceFilter, PacketRule
 from girginosvm.hypervisor.fake.network import FakeFilter
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
+from girginosvm.hypervisor.network_drivers import PacketFilter
 from girginosvm.hypervisor.process import run_checked
 from tests.support.spoofed_frames import (
     ALLOWED,

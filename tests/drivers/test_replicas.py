@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import ObservedReplica, ReplicaSpec
+from girginosvm.core.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.units import MIB
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
 from tests.drivers.replica_hosts import DISK_BYTES, FakeReplicaHosts, ReplicaHosts

@@ -22,9 +22,10 @@ from girginosvm.features.storage.commands import AddPool, RemovePool
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
-from girginosvm.hypervisor.drivers import Bridges, Domains, PacketFilter, Volumes
+from girginosvm.hypervisor.drivers import Domains, Volumes
 from girginosvm.hypervisor.failpoints import failpoint_names
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.network_drivers import Bridges, PacketFilter
 from tests.simulation.simulated_node import Node, VirtualTimeLoop
 from tests.support import node_audit
 

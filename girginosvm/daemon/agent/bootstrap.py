@@ -12,8 +12,8 @@ from typing import Final
 from girginosvm.core import durable_files
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import Conflict, HostError, NoQuorum, OutcomeUnknown, Unavailable
-from girginosvm.core.host_types import BridgeSpec
 from girginosvm.core.logger import Logger
+from girginosvm.core.network_types import BridgeSpec
 from girginosvm.core.networks import FIRST_NETWORKS, bridge_conflict
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.reporter import Propose

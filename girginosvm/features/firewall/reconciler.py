@@ -8,8 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import InterfaceFilter
-from girginosvm.core.network_types import FirewallSpec
+from girginosvm.core.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls

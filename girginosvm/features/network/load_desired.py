@@ -5,8 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.host_port import is_host_port, parse_host_port
-from girginosvm.core.host_types import BridgeSpec, ManagementEndpoints
-from girginosvm.core.network_types import Endpoint, RoutingSpec
+from girginosvm.core.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership import service as membership
 from girginosvm.features.network import service

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host_types import BridgeSpec, HostNetworkUsage, ObservedBridge
+from girginosvm.core.network_types import BridgeSpec, HostNetworkUsage, ObservedBridge
 from girginosvm.core.networks import bridge_conflict
 
 

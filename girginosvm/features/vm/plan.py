@@ -10,8 +10,9 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, PowerState, drive_serial
+from girginosvm.core.host_types import ObservedDomain, PowerState, drive_serial
 from girginosvm.core.messages import Message, message
+from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
 
 

@@ -8,15 +8,8 @@ from pathlib import Path
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import (
-    BridgeSpec,
-    HostNetwork,
-    HostNetworkUsage,
-    ObservedBridge,
-    ObservedVolume,
-    PoolFacts,
-    VolumeSpec,
-)
+from girginosvm.core.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.networks import bridge_conflict
 from girginosvm.core.pool_paths import lvm_names
 from girginosvm.core.units import GIB, MIB

@@ -5,20 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
-from girginosvm.hypervisor.drivers import (
-    Bridges,
-    CloudInitSeeds,
-    Domains,
-    Facts,
-    Images,
-    Leases,
-    Migrations,
-    Neighbours,
-    PacketFilter,
-    Replicas,
-    Routing,
-    Volumes,
-)
+from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
@@ -31,6 +18,7 @@ from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, FakeSnapshots, FakeUsage
 from girginosvm.hypervisor.lease.files import LeaseFiles
+from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
 

@@ -7,8 +7,15 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from girginosvm.core.host_types import InterfaceFilter, ManagementEndpoints
-from girginosvm.core.network_types import Announcement, GatewayPin, PinViolation, RouterAdvertisement, RoutingSpec
+from girginosvm.core.network_types import (
+    Announcement,
+    GatewayPin,
+    InterfaceFilter,
+    ManagementEndpoints,
+    PinViolation,
+    RouterAdvertisement,
+    RoutingSpec,
+)
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 

@@ -6,20 +6,7 @@ from pathlib import Path
 
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
-from girginosvm.hypervisor.drivers import (
-    Bridges,
-    CloudInitSeeds,
-    Domains,
-    Facts,
-    Images,
-    Leases,
-    Migrations,
-    Neighbours,
-    PacketFilter,
-    Replicas,
-    Routing,
-    Volumes,
-)
+from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
@@ -37,6 +24,7 @@ from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.neighbours import HostNeighbours
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.net.routing import KernelRouting
+from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes

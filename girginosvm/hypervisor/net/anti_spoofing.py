@@ -11,7 +11,7 @@ import re
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import InterfaceFilter
+from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.core.networks import eui64_address, parse_prefix
 
 _TAP: Final = re.compile(r"gvm[A-Za-z0-9_]{1,12}")

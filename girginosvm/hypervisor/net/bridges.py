@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
+from girginosvm.core.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.networks import bridge_conflict
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.process import run, run_checked

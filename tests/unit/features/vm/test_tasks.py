@@ -15,7 +15,7 @@ from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.load_desired import desired_vms
 from girginosvm.features.vm.power import RebootVm, StopVm
-from girginosvm.features.vm.queries import ShowVm
+from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.features.vm.step_runner import StepRunner
 from girginosvm.features.vm.task_runner import TaskRunner
 from girginosvm.features.vm_import.commands import vms_to_import
@@ -142,6 +142,8 @@ async def test_interface_in_a_locked_network_needs_a_chosen_firewall(harness):
         harness.run(AddInterface(vm=vm, network=network))
     harness.run(SetPreset(vm=vm, name="open"))
     assert await do(harness, AddInterface(vm=vm, network=network)) == "done"
+    (listed,) = ListVms(filter="network=public").fetch(harness.engine.reader).items
+    assert listed.network == "default"  # that of its first interface
 
 
 async def test_past_load_is_deleted_with_its_vm(harness):

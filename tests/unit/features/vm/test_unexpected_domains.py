@@ -9,7 +9,8 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.host_types import InterfaceFilter, ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.host_types import ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.adoption import AdoptVm

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.host_types import ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.units import GIB
 from girginosvm.hypervisor.drbd.config import main_text, resource_text
 

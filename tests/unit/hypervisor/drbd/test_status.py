@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.core.host_types import ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.replica_types import ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.units import KIB
 from girginosvm.hypervisor.drbd.status import describe, parse_status
 

@@ -1,0 +1,106 @@
+"""The interfaces of the network drivers. The rules of ``drivers.py`` apply."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Protocol
+
+from girginosvm.core.network_types import (
+    Announcement,
+    BridgeSpec,
+    GatewayPin,
+    HostNetworkUsage,
+    InterfaceFilter,
+    ManagementEndpoints,
+    ObservedBridge,
+    PinViolation,
+    RouterAdvertisement,
+    RoutingSpec,
+)
+
+
+class Bridges(Protocol):
+    """Bridges and their addresses, through netlink."""
+
+    async def observe(self) -> tuple[ObservedBridge, ...]:
+        """Return all bridges of the host, ordered by name."""
+        ...
+
+    async def uses(self) -> HostNetworkUsage:
+        """Return the addresses and routes that the host uses itself, those of its bridges included."""
+        ...
+
+    async def ensure(self, spec: BridgeSpec) -> None:
+        """Create the bridge and bring it up, for ``nat`` with gateway address, routing and NAT. Undo what an earlier
+        network on it needed. A bridge of the host that needs no change is left alone. Raises HostError
+        ``network-taken`` and changes nothing when the network clashes with the host's own addresses or routes."""
+        ...
+
+    async def remove(self, name: str) -> None:
+        """Delete a bridge of ours that has no ports. One that the host had before gets back its former state."""
+        ...
+
+
+class PacketFilter(Protocol):
+    """Anti-spoofing rules and firewalls of the tap interfaces, in nftables tables of our own."""
+
+    async def observe(self) -> tuple[InterfaceFilter, ...]:
+        """Return the filters that are known to be in force: none after another program has changed them."""
+        ...
+
+    async def apply(self, rules: tuple[InterfaceFilter, ...]) -> None:
+        """Replace all rules in one transaction (nft -f), without a moment without rules. All frames of a tap ``gvm*``
+        that has no rule are dropped. Taps whose rule stays lose no frame."""
+        ...
+
+    async def block_management_ports(self, management: ManagementEndpoints) -> bool:
+        """Block the management ports of these nodes for guests. Returns False when the rules were active already."""
+        ...
+
+    async def counters(self, tap: str) -> dict[int, tuple[int, int]]:
+        """Return packets and bytes that each rule of a firewall has decided, by its position, since it was written."""
+        ...
+
+    async def pin_gateways(self, pins: tuple[GatewayPin, ...]) -> tuple[PinViolation, ...]:
+        """Let exactly these pins be in force. Returns who has violated them in the last hour."""
+        ...
+
+    def events(self) -> AsyncIterator[None]:
+        """Yield when another program has changed the filters."""
+        ...
+
+
+class Routing(Protocol):
+    """VLANs, routes, tunnels and gateways of networks whose bridges exist."""
+
+    async def problem(self, spec: RoutingSpec) -> str:
+        """Return why this host could not have these networks, or an empty text. Changes nothing."""
+        ...
+
+    async def apply(self, spec: RoutingSpec) -> dict[str, str]:
+        """Set up these networks, and remove what others have left. Returns why some have failed, by bridge."""
+        ...
+
+
+class Neighbours(Protocol):
+    """ARP and IPv6 neighbour discovery."""
+
+    async def announce(self, specs: tuple[Announcement, ...], uplink: str) -> None:
+        """Tell switches and neighbours that these interfaces are here, as far as their VMs run."""
+        ...
+
+    async def forget(self, addresses: tuple[str, ...]) -> None:
+        """Delete the MAC addresses that the host has learned for these."""
+        ...
+
+    async def probe(self, bridge: str, addresses: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
+        """Ask for addresses of one IP version. Returns the MAC addresses that have answered, by address."""
+        ...
+
+    async def advertise(self, specs: tuple[RouterAdvertisement, ...]) -> None:
+        """Send each guest its router advertisement."""
+        ...
+
+    def solicitations(self) -> AsyncIterator[str]:
+        """Yield each bridge on which a guest asks for its router, at most once a second."""
+        ...

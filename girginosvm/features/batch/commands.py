@@ -5,7 +5,7 @@ from typing import Annotated, Any, ClassVar, Final, get_type_hints
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import FieldError, Invalid, Problem
 from girginosvm.core.fields import field
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.operation import service as operations
@@ -15,6 +15,7 @@ from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.state.tx import Tx
 
 MAX_VMS: Final = 1000
+MAX_MIGRATIONS: Final = 100  # each is placed among all nodes, and no other entry is applied meanwhile
 _LEVEL: Final = 2
 
 
@@ -43,6 +44,9 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         return self.single(vm=vm, **{name: getattr(self, name) for name in self.__struct_fields__ if name != "vms"})
 
     def validate(self) -> None:
+        if self.single is MigrateVm and len(self.vms) > MAX_MIGRATIONS:
+            detail = f"at most {MAX_MIGRATIONS} VMs can be migrated in one batch, not {len(self.vms)}"
+            raise Invalid("body-invalid", detail, errors=(FieldError("/vms", detail),))
         self.for_vm(self.vms[0]).validate()
 
     def apply(self, tx: Tx) -> BatchStarted:

@@ -3,6 +3,7 @@ the same."""
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -37,8 +38,9 @@ def store_capabilities(tx: Tx, node: str, capabilities: NodeCapabilities) -> Non
     tx.execute("INSERT OR REPLACE INTO node_capability VALUES (?, ?, ?)", (node, encoded, huge_bytes))
 
 
+@lru_cache(maxsize=1024)
 def decode_capabilities(text: str | None) -> NodeCapabilities:
-    """A node that has reported none offers nothing."""
+    """A node that has reported none offers nothing. Cached: each placement of a VDS reads those of all nodes."""
     return msgspec.json.decode(text, type=NodeCapabilities) if text else NodeCapabilities()
 
 

@@ -22,6 +22,10 @@ def decode_pinning(row: Row) -> Pinning:
     return msgspec.json.decode(row["pinning"], type=Pinning)
 
 
+def _booking(row: Row) -> Booking:
+    return Booking(decode_pinning(row), row["memory_bytes"])
+
+
 def find_pinning(db: Reader | Tx, vm: str, node: str) -> Pinning | None:
     """What a VM has on a node."""
     row = db.one("SELECT pinning FROM vm_pinning WHERE vm = ? AND node = ?", (vm, node)) if db.level > 1 else None
@@ -46,7 +50,7 @@ def free_by_node(db: Reader | Tx, *, without_vm: str = "") -> dict[str, tuple[No
     """What each node has, and what is left of it."""
     bookings: defaultdict[str, list[Booking]] = defaultdict(list)
     for row in db.all("SELECT * FROM vm_pinning WHERE vm <> ? ORDER BY vm, node", (without_vm,)):
-        bookings[row["node"]].append(Booking(decode_pinning(row), row["memory_bytes"]))
+        bookings[row["node"]].append(_booking(row))
     reserves = {row["id"]: row["reserve_bytes"] for row in db.all("SELECT id, reserve_bytes FROM node ORDER BY id")}
     return {
         node: (capabilities, free_resources(capabilities, reserves[node], bookings[node]))
@@ -61,7 +65,12 @@ def offers(db: Reader | Tx, demand: Demand, vm: str = "") -> dict[str, Pinning |
 
 def require_offer(tx: Tx, demand: Demand, vm: str, node: str) -> Pinning:
     """Raise ResourceExhausted ``numa-node-full`` if the node has none."""
-    offer = offers(tx, demand, vm)[node]
+    found = tx.all(
+        "SELECT reserve_bytes, capabilities FROM node LEFT JOIN node_capability ON node = id WHERE id = ?", (node,)
+    )[0]
+    rows = tx.all("SELECT * FROM vm_pinning WHERE node = ? AND vm <> ? ORDER BY vm", (node, vm))
+    capabilities, bookings = decode_capabilities(found["capabilities"]), [_booking(row) for row in rows]
+    offer = allocate(demand, capabilities, free_resources(capabilities, found["reserve_bytes"], bookings))
     if isinstance(offer, PlacementMessage):
         raise ResourceExhausted("numa-node-full", f"node {nodes.node_name(tx, node)} {offer.text}")
     return offer

@@ -3,7 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import Conflict, Invalid
-from girginosvm.features.batch.commands import COMMANDS, DeleteVms, RebootVms, StartVms, StopVms
+from girginosvm.features.batch.commands import COMMANDS, DeleteVms, MigrateVms, RebootVms, StartVms, StopVms
 from girginosvm.features.batch.queries import ListBatchResults
 from girginosvm.features.operation.commands import FailOperation
 from girginosvm.features.operation.queries import ShowOperation
@@ -102,6 +102,8 @@ def test_batch_has_the_effect_of_single_commands(engine, vms):
 def test_options_are_checked_as_for_one_vm():
     with pytest.raises(Invalid, match="no effect without --force"):
         StopVms(vms=("a",), after_s=5).validate()
+    with pytest.raises(Invalid, match="at most 100"):
+        MigrateVms(vms=("a",) * 101).validate()
 
 
 @pytest.mark.parametrize("command", COMMANDS)

@@ -9,7 +9,7 @@ import {
   unreachableSince,
 } from "./cluster_state.js";
 import { usageLevel } from "./components/capacity.js";
-import { operationTitle } from "./components/operations_drawer.js";
+import { isBatch, operationTitle } from "./components/operations_drawer.js";
 import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
 import { bytes, duration, errorText, language, mebibytes, number, t } from "./i18n.js";
@@ -230,13 +230,17 @@ function operationItem(operation, operations, listedVms) {
     operations.some((other) => other.subject_id === operation.subject_id && other.created_at > operation.created_at)
   )
     return null;
-  const isListedVm = operation.noun === "vm" && rowsOf("vms").has(operation.subject_id);
+  const [text, address] = isBatch(operation)
+    ? [t("batch.show"), to("operations", operation.id)]
+    : operation.noun === "vm" && rowsOf("vms").has(operation.subject_id)
+      ? [openText(operation.subject_name), to("machines", operation.subject_id)]
+      : [t("need.operations"), `${to("operations")}?show=failed`];
   return {
     kind: "attn",
     title: t("need.operation", { what: operationTitle(operation) }),
     why: operation.problem ? errorText(operation.problem) : "",
-    text: isListedVm ? openText(operation.subject_name) : t("need.operations"),
-    address: isListedVm ? to("machines", operation.subject_id) : `${to("operations")}?show=failed`,
+    text,
+    address,
   };
 }
 

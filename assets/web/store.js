@@ -5,7 +5,10 @@ import { fetchAll, get, request } from "./http.js";
 const groupCopies = (items) =>
   [...Map.groupBy(items, (copy) => copy.vm_id)].map(([id, copies]) => ({ id, name: copies[0].vm, copies }));
 
+const withIds = (idOf) => (items) => items.map((item) => ({ ...item, id: idOf(item) }));
+
 export const MAX_DECISIONS = 200;
+const MAX_OPERATIONS = 200;
 // By name: path, query, and what makes the rows out of the items, if they are not the same.
 const LISTS = {
   vms: ["/v1/vms", { foreign: "true", sort: "name" }],
@@ -22,22 +25,29 @@ const LISTS = {
   failover: ["/v1/ha/summary"],
   protections: ["/v1/ha/vms", { sort: "vm" }],
   decisions: ["/v1/ha/history", { sort: "-id", limit: String(MAX_DECISIONS) }],
+  plans: ["/v1/plans", {}, withIds((plan) => plan.name)],
+  numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
-  operations: ["/v1/operations", { sort: "-created_at", limit: "200" }],
+  operations: ["/v1/operations", { sort: "-created_at", limit: String(MAX_OPERATIONS) }],
   events: ["/v1/events", { sort: "-index", limit: "200" }],
 };
 // These answer with one object. It becomes the row `cluster`.
 const SINGLE_ROWS = ["failover"];
+// These answer with all their items, and take no query.
+const UNPAGED = ["plans", "numa"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
-  vm: ["vms", "nodes", "pools", "replicas", "protections"],
+  vm: ["vms", "nodes", "pools", "replicas", "protections", "numa"],
   vm_found: ["vms", "protections"],
   vm_migration: ["protections"],
   vm_foreign: ["vms"],
   vm_disk: ["vms", "pools"],
   vm_nic: ["vms"],
+  vm_pinning: ["numa"],
+  plan: ["plans"],
   node: ["nodes"],
+  node_capability: ["numa"],
   node_away: ["nodes", "protections"],
   node_cordon: ["nodes"],
   node_domain: ["nodes"],
@@ -147,7 +157,10 @@ async function load(name) {
     // A long list is shown while it loads, from its first page on.
     const items = SINGLE_ROWS.includes(name)
       ? [{ ...(await get(path)), id: "cluster" }]
-      : await fetchAll(path, query, (rows) => isFirst && !combine && replaceRows(kind, rows, true));
+      : UNPAGED.includes(name)
+        ? (await get(path)).items
+        : await fetchAll(path, query, (rows) => isFirst && !combine && replaceRows(kind, rows, true));
+    if (name === "operations") items.push(...(await batchesBeyond(items)));
     const hadProblem = Boolean(kind.problem);
     kind.problem = null;
     replaceRows(kind, combine ? combine(items) : items);
@@ -158,6 +171,13 @@ async function load(name) {
   }
   kind.isLoading = false;
   kind.at = Date.now();
+}
+
+/** The operations of a batch's VMs can fill the list. They have the time of the batch, which has to stay in it. */
+async function batchesBeyond(operations) {
+  if (operations.length < MAX_OPERATIONS) return [];
+  const oldest = operations.at(-1).created_at;
+  return fetchAll(LISTS.operations[0], { filter: `noun=batch,created_at=${oldest}` });
 }
 
 function replaceRows(kind, items, partial = false) {

@@ -1,10 +1,11 @@
-"""Console, settings, devices, snapshots, schedules and graphs of VMs, with a real daemon on a fake host."""
+"""Console, settings, devices, snapshots, schedules, graphs, plans and batches, with a real daemon on a fake host."""
 
 from __future__ import annotations
 
 import json
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -22,22 +23,27 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     root = tmp_path_factory.mktemp("changes")
     with Node(root) as node:
         node.ready().upload_image("tiny", create_qcow2(root / "image.qcow2"))
-        user = {"email": "op@local", "password": PASSWORD, "role": "operator", "must_change": False}
-        node.call("POST", "/v1/users", user)
+        for email, role in (("op@local", "operator"), ("boss@local", "admin")):
+            node.call("POST", "/v1/users", {"email": email, "password": PASSWORD, "role": role, "must_change": False})
         yield node
+
+
+@contextmanager
+def sign_in(chromium: Browser, node: Node, email: str, locale: str = "en-US") -> Iterator[Page]:
+    with chromium.new_context(ignore_https_errors=True, locale=locale, viewport={"width": 1440, "height": 900}) as tab:
+        page = tab.new_page()
+        page.goto(f"https://127.0.0.1:{node.port}/")
+        page.fill("[name=username]", email)
+        page.fill("[name=password]", PASSWORD)
+        page.keyboard.press("Enter")
+        page.wait_for_selector(".app")
+        yield page
 
 
 @pytest.fixture(scope="module")
 def signed_in_page(chromium: Browser, node: Node) -> Iterator[Page]:
-    context = chromium.new_context(ignore_https_errors=True, locale="en-US", viewport={"width": 1440, "height": 900})
-    page = context.new_page()
-    page.goto(f"https://127.0.0.1:{node.port}/")
-    page.fill("[name=username]", "op@local")
-    page.fill("[name=password]", PASSWORD)
-    page.keyboard.press("Enter")
-    page.wait_for_selector(".app")
-    yield page
-    context.close()
+    with sign_in(chromium, node, "op@local") as page:
+        yield page
 
 
 @pytest.fixture
@@ -59,11 +65,17 @@ def page(signed_in_page: Page) -> Iterator[Page]:
     assert [error for error in errors if not error.startswith(("Failed to load", "Failed when connecting"))] == []
 
 
+def run(node: Node, method: str, path: str, body: Any = None) -> Any:
+    """Returns the answer when its operation is done."""
+    answer = node.call(method, path, body)
+    node.wait_for(f"/v1/operations/{answer['operation']}", lambda operation: operation["state"] == "done")
+    return answer
+
+
 def create_vm(node: Node, name: str, **settings: Any) -> str:
     """Returns the id."""
-    answer = node.call("POST", "/v1/vms", {"name": name, "image": "tiny", "memory_mb": 256, "disk_gb": 1, **settings})
-    node.wait_for(f"/v1/operations/{answer['operation']}", lambda operation: operation["state"] == "done")
-    return str(answer["vm"])
+    body = {"name": name, "image": "tiny", "memory_mb": 256, "disk_gb": 1, **settings}
+    return str(run(node, "POST", "/v1/vms", body)["vm"])
 
 
 def visit(page: Page, address: str) -> None:
@@ -230,6 +242,123 @@ def test_action_on_selected_vms_has_result_for_each(page: Page, node: Node) -> N
     button(page, "Shut down (2)").click()
     expect(page.locator(".bulk-results li")).to_have_text(["bulk01Done", "bulk02Skipped"])
     assert node.call("GET", f"/v1/vms/{hidden}")["desired"] == "on"
+
+
+def start_selected(page: Page, *names: str) -> None:
+    visit(page, "overview")  # ends an earlier selection
+    visit(page, f"machines?q={names[0][:-1]}")
+    for name in names:
+        expect(page.locator("tr", has_text=name)).to_contain_text("Stopped")
+        page.get_by_label(f"Select {name}").check()
+    button(page, "Start…").click()
+    button(page, f"Start ({len(names)})").click()
+
+
+def test_batch_shows_result_for_each_vm_in_dialog_and_operation(page: Page, node: Node) -> None:
+    first = create_vm(node, "batch1", start=False)
+    second = create_vm(node, "batch2", start=False)
+    run(node, "POST", f"/v1/vms/{second}/snapshots", {"name": "taken"})
+    with page.expect_request("**/v1/batches/start") as request:
+        start_selected(page, "batch1", "batch2")
+    assert request.value.post_data_json == {"vms": [first, second]}
+    expect(page.locator(".bulk-results li")).to_have_text(["batch1Done", "batch2Done"])
+    page.locator("dialog").get_by_role("link", name="batch2").click()
+    expect(page.locator("#detail h2")).to_contain_text("batch2")
+    expect(page.locator("dialog")).to_have_count(0)
+
+    node.call("POST", "/v1/batches/snapshot", {"vms": [first, second], "name": "taken"})
+    visit(page, "operations")
+    expect(page.locator("tr", has_text="Create a snapshot of 2 VMs")).to_contain_text("per VM")
+    page.locator(".drawer summary").click()
+    page.locator(".drawer").get_by_role("link", name="Show results").click()
+    page.locator(".drawer summary").click()
+    expect(page.locator("#detail .bulk-results li")).to_have_text(["batch1Done", re.compile("^batch2.*taken")])
+    expect(page.locator("#detail").get_by_role("link", name="batch1")).to_have_attribute("href", f"#/machines/{first}")
+
+
+@pytest.mark.parametrize(("status", "code"), [(404, "vm-missing"), (409, "level-low")])
+def test_refused_batch_is_sent_as_single_requests(page: Page, node: Node, status: int, code: str) -> None:
+    names = [f"single{status}{n}" for n in (1, 2)]
+    for name in names:
+        create_vm(node, name, start=False)
+    page.route("**/v1/batches/*", lambda route: route.fulfill(status=status, json={"code": code}), times=1)
+    start_selected(page, *names)
+    expect(page.locator(".bulk-results li")).to_have_text([f"{name}Done" for name in names])
+
+
+def test_vm_is_created_with_plan_secure_boot_and_tpm(page: Page, node: Node) -> None:
+    node.call("POST", "/v1/plans", {"name": "vds-web", "vcpu": 2, "memory_mb": 1024, "disk_gb": 3})
+    visit(page, "machines/new")
+    page.fill("#f-name", "vds01")
+    page.fill("#f-memory_mb", "512M")
+    page.select_option("#f-plan", "vds-32")
+    expect(page.locator(".form-foot")).to_contain_text("too few free processors")
+    expect(page.locator("#f-memory_mb")).to_have_value("64")
+    expect(page.locator("#f-vcpu")).to_be_disabled()
+    page.select_option("#f-plan", "")
+    expect(page.locator("#f-memory_mb")).to_have_value("512M")
+    page.select_option("#f-plan", "vds-web")
+    expect(page.locator("#s-plan")).to_contain_text("Dedicated cores")
+    with page.expect_request(re.compile("/v1/placement.*secure_boot=true&tpm=true")):
+        page.get_by_label("Secure Boot").check()
+        page.get_by_label("TPM 2.0").check()
+    with page.expect_request("**/v1/vms") as request:
+        button(page, "Create vds01").click()
+    chosen = {"plan": "vds-web", "disk_gb": 3, "secure_boot": True, "tpm": True}
+    assert request.value.post_data_json == {"name": "vds01", "image": "tiny", **chosen}
+    facts = page.locator("#detail .facts").first
+    expect(facts).to_contain_text("Planvds-webSize2 vCPU, 1 GiBDedicated CPUs1, 5 · NUMA node 0Huge pagesOff")
+    expect(facts).to_contain_text("Secure BootOnTPM 2.0On")
+    facts.get_by_role("link").click()
+    expect(page.locator(".numa")).to_contain_text("CPUs4 of 8 free")
+
+
+def test_settings_ask_for_shutdown_before_dedicated_cores_and_tpm(page: Page, node: Node) -> None:
+    vm = create_vm(node, "edit02", vcpu=2)
+    visit(page, f"machines/{vm}")
+    expect(page.locator("#detail .badge")).to_have_text("Running")
+    button(page, "Edit…").click()
+    page.select_option("#f-plan", "vds-1")
+    page.get_by_label("TPM 2.0").check()
+    expect(page.locator("dialog .needs-shutdown")).to_have_count(2)
+    expect(button(page, "Save")).to_be_disabled()
+    node.call("POST", f"/v1/vms/{vm}/stop", {"force": True})
+    expect(page.locator("dialog .needs-shutdown")).to_have_count(0)
+    with page.expect_request("**/settings") as request:
+        submit(page, "were changed")
+    assert request.value.post_data_json == {"plan": "vds-1", "tpm": True}
+    expect(page.locator("#detail .facts").first).to_contain_text("Planvds-1Size1 vCPU, 2 GiBDedicated CPUs")
+    run(node, "DELETE", f"/v1/vms/{vm}")  # frees its core
+
+
+def test_only_administrator_creates_and_deletes_plans(chromium: Browser, page: Page, node: Node) -> None:
+    visit(page, "settings")
+    with sign_in(chromium, node, "boss@local", "tr-TR") as admin:
+        visit(admin, "settings")
+        admin.get_by_role("link", name="Plan oluştur").click()
+        for name, text in {"name": "small", "vcpu": "2", "memory_mb": "1,5", "network_mbit_s": "200"}.items():
+            admin.fill(f"#f-{name}", text)
+        admin.keyboard.press("Enter")
+        line = page.locator(".plan-line", has_text="small")
+        expect(line).to_have_text("small2 vCPU, 1.5 GiB · network 200 Mbit/s")  # without a button
+        button(admin, "Sil… small").click()
+        submit(admin, "small planı silindi.")
+    expect(line).to_have_count(0)
+    expect(page.get_by_role("link", name="Create plan")).to_have_count(0)
+
+
+def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: Node) -> None:
+    vm = create_vm(node, "adopted01")
+    details = node.call("GET", f"/v1/vms/{vm}") | {"adopted": True}
+    page.route(f"**/v1/vms/{vm}", lambda route: route.fulfill(json=details))
+    for tab in ("disks", "network", "snapshots"):
+        visit(page, f"machines/{vm}/{tab}")
+        expect(page.locator("#detail [aria-current]")).to_have_text(tab.title())
+        expect(page.locator(".detail-body")).to_contain_text("This VM was adopted")
+        expect(page.locator(".detail-body").get_by_role("button", name="…")).to_have_count(0)
+    button(page, "Edit…").click()
+    expect(page.locator("dialog .row > label")).to_have_text(["Name", "Tags", "Notes", "External ID"])
+    page.unroute(f"**/v1/vms/{vm}")
 
 
 def test_viewer_gets_no_console_selection_or_buttons(open_page: Any) -> None:

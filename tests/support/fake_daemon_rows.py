@@ -200,6 +200,8 @@ def sample_rows(vm_count: int, node_count: int = 3) -> dict[str, dict[str, Any]]
                 ],
             }
         ],
+        "plans": [],
+        "numa-nodes": [],
         "reservations": [],
         "arpguard": [],
         "security-groups": [],

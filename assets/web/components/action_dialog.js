@@ -1,5 +1,6 @@
 // A dialog that sends one action. Its fields, path and command line come from the action's schema.
 import { get, send } from "../http.js";
+import { watch } from "../store.js";
 import { commandText, withoutSecrets } from "./cli_and_rest.js";
 import { confirm } from "./dialog.js";
 import { h } from "./dom.js";
@@ -8,7 +9,8 @@ import { form } from "./form.js";
 /**
  * `action`: its name in /v1/schema. `fixed`: values that the user does not choose; `shown`: other texts for them on the
  * command line. `formOptions`: as in `form`. `adjust(values)`: the values to send. `isReady(values)`:
- * whether they change something. `done(answer, values)` is called after the request. `others` are those of `confirm`.
+ * whether they change something. `done(answer, values)` is called after the request. `alsoWatch`: a list in the store
+ * that the notes and `isReady` depend on. `others` are those of `confirm`.
  */
 export async function actionDialog({
   action,
@@ -18,6 +20,7 @@ export async function actionDialog({
   formOptions = {},
   adjust = (values) => values,
   isReady = () => true,
+  alsoWatch = "",
   done,
   ...others
 }) {
@@ -30,7 +33,7 @@ export async function actionDialog({
   const readValues = () => ({ ...fixed, ...adjust(fields.values()) });
   const bodyOf = (values) => Object.fromEntries(Object.entries(values).filter(([name]) => !pathFields.includes(name)));
   const schemas = { ...schema.properties, ...fields.schemas };
-  confirm({
+  const { box, updateButton } = confirm({
     body: [text && h("p", {}, text), fields.element],
     wide: "with-form",
     equivalent: () => ({
@@ -48,4 +51,10 @@ export async function actionDialog({
     ...others,
   });
   if (!others.name) fields.focus();
+  if (!alsoWatch) return;
+  const stop = watch(alsoWatch, () => {
+    fields.update();
+    updateButton();
+  });
+  box.addEventListener("close", stop);
 }

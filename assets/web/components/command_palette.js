@@ -130,6 +130,7 @@ function findEntries(text, pages) {
     ["vpc.create", "network", "vpc", "new"],
     ["sg.create", "network", "groups", "new"],
     ["pool.create", "storage", "new"],
+    ["vm-plan.create", "settings", "plans", "new"],
     ["user.create", "settings", "users", "new"],
     ["token.create", "settings", "tokens", "new"],
     ["install.title", "cluster", "install"],

@@ -45,7 +45,7 @@ export function errorBox() {
  * text that has to be typed first; `nameLabel(name)`: what typing it means. `equivalent`: {line, method, path, body}, the action as a command line and as a
  * REST call, or a function that returns it for the form's values. `showFaults(list)`: shows the faults of a Problem at
  * their fields, and returns whether there were any. `isReady()`: whether there is something to send. `afterwards()` is
- * called when the action has succeeded and the dialog is gone.
+ * called when the action has succeeded and the dialog is gone. Returns {box, updateButton()}.
  */
 export function confirm({
   title,
@@ -120,6 +120,7 @@ export function confirm({
       updateButton();
     }
   }
+  return { box, updateButton };
 }
 
 function withBoldName(text, name) {

@@ -3,7 +3,7 @@ import { findText, mebibytes, number, t, translateMessage } from "../i18n.js";
 import { rowsOf } from "../store.js";
 import { h, icon, shape } from "./dom.js";
 
-const REFERENCED_LISTS = { image: "images", network: "networks", pool: "pools", node: "nodes" };
+const REFERENCED_LISTS = { image: "images", network: "networks", pool: "pools", node: "nodes", plan: "plans" };
 const TEXTAREA_MIN_LENGTH = 1000;
 
 /** Follow `$ref`, and take the only real branch of a union with null. */
@@ -36,7 +36,9 @@ function groupFields(properties, groups) {
  * `consequences`: notes by field name: (value, all values) -> text; `placeholders`: likewise, for empty fields.
  * `preset`: initial values by field name; `without`: fields to leave out. `onChange(values)` is called after each
  * change. `overrides`: replaced parts of the schema, by field name. `folded`: groups under "More options".
- * An override can also have `choices`: [[value, text]] for a select, and `rows` for a text area.
+ * An override can also have `choices`: [[value, text]] for a select, `rows` for a text area, and `describe(row)` for
+ * the text after the name of a referenced object.
+ * `locks(values)`: numbers that follow from other fields, by field name. They are shown, but neither edited nor sent.
  * Returns {element, values(), showErrors(list), focus(), …}.
  */
 export function form(
@@ -45,6 +47,7 @@ export function form(
     groups,
     consequences = {},
     placeholders = {},
+    locks = () => ({}),
     onChange = () => {},
     preset = {},
     without = [],
@@ -60,6 +63,7 @@ export function form(
   );
   const required = (resolveSchema(schema, root).required ?? []).filter((name) => !without.includes(name));
   const fields = new Map();
+  const typedBeforeLock = new Map();
   const summary = h("div", { class: "form-error", role: "alert", hidden: true });
   const fieldsets = (areFolded) =>
     groupFields(properties, [...groups, ...folded])
@@ -99,7 +103,25 @@ export function form(
     return h("div", { class: "row" }, label, h("div", {}, control.element, error), hint);
   }
 
+  /** An unlocked field gets back what was typed into it. */
+  function applyLocks() {
+    const locked = locks(readValues());
+    for (const [name, field] of fields) {
+      if (name in locked) {
+        if (!typedBeforeLock.has(name)) typedBeforeLock.set(name, field.input.value);
+        field.write(numberText(locked[name], field.schema));
+        field.input.disabled = true;
+        clearError(name);
+      } else if (typedBeforeLock.has(name)) {
+        field.write(typedBeforeLock.get(name));
+        field.input.disabled = false;
+        typedBeforeLock.delete(name);
+      }
+    }
+  }
+
   function update() {
+    applyLocks();
     const values = readValues();
     for (const [name, field] of fields) {
       const consequence = consequences[name]?.(values[name], values);
@@ -117,6 +139,7 @@ export function form(
   function values() {
     return Object.fromEntries(
       [...fields]
+        .filter(([name]) => !typedBeforeLock.has(name))
         .map(([name, field]) => [name, field.read()])
         .filter(
           ([name, value]) =>
@@ -292,7 +315,7 @@ function referenceControl(attributes, schema, kind) {
     const rows = [...rowsOf(kind).values()].filter((row) => (row.state ?? "ready") === "ready");
     const texts = rows.map((row) => [
       row.name,
-      [row.name, row.version || row.cidr || row.path].filter(Boolean).join(" · "),
+      [row.name, schema.describe?.(row) || row.version || row.cidr || row.path].filter(Boolean).join(" · "),
     ]);
     if (schema.default === "") texts.unshift(["", t(schema["x-form"]?.empty ?? "form.any")]);
     control.input.replaceChildren(...texts.map(([name, text]) => h("option", { value: name }, text)));
@@ -317,6 +340,8 @@ function checkboxControl(attributes, name, schema) {
 const SIZE = /^(\d+(?:[.,]\d+)?)\s*(?:([mgt])(?:i?b)?)?$/i;
 const GIB_PER_UNIT = { m: 1 / 1024, g: 1, t: 1024 };
 
+const numberText = (value, schema) => (value ? value / (schema["x-unit"] === "MiB" ? 1024 : 1) : "");
+
 /** Sizes can be typed as on the command line: 2, 2.5, 512M, 1 TiB. Without a unit they are GiB. */
 function numberControl(attributes, schema) {
   const isSize = ["MiB", "GiB"].includes(schema["x-unit"]);
@@ -328,11 +353,18 @@ function numberControl(attributes, schema) {
     inputmode: isSize ? null : "numeric",
     autocomplete: "off",
     oninput() {
-      if (isSize) unit.hidden = /[a-z]/i.test(input.value);
+      showUnit();
       attributes.oninput();
     },
   });
-  input.value = schema.default ? schema.default / perGib : "";
+  function showUnit() {
+    if (isSize) unit.hidden = /[a-z]/i.test(input.value);
+  }
+  function write(text) {
+    input.value = text;
+    showUnit();
+  }
+  write(numberText(schema.default, schema));
   // An empty field means the default 0. Text that is no number is sent as typed: the server has the error message.
   function read() {
     const text = input.value.trim();
@@ -343,7 +375,7 @@ function numberControl(attributes, schema) {
     const size = Number(digits.replace(",", ".")) * GIB_PER_UNIT[letter.toLowerCase()] * perGib;
     return perGib > 1 ? Math.round(size) : size;
   }
-  return { element: h("span", { class: "unit short" }, input, unit), input, read };
+  return { element: h("span", { class: "unit short" }, input, unit), input, read, write };
 }
 
 function listControl(attributes, schema) {

@@ -1,7 +1,7 @@
 // A note about an operation that the user has started. The same note shows its result.
 import { errorText, findText, t } from "../i18n.js";
 import { reloadSoon, rowsOf, watch } from "../store.js";
-import { operationTitle } from "./operations_drawer.js";
+import { isBatch, operationTitle, resultsLink } from "./operations_drawer.js";
 import { toast } from "./toast.js";
 
 // After this time the note disappears, and comes back with the result.
@@ -18,8 +18,10 @@ export function operationToast(id, text) {
     if (!operation || operation.state === "running") return;
     stop();
     const title = operationTitle(operation);
+    const link = isBatch(operation) && [". ", resultsLink(operation)];
     if (operation.state === "failed")
-      return change(t("said.failed", { what: title, why: errorText(operation.problem) }), "fault");
+      return change([t("said.failed", { what: title, why: errorText(operation.problem) }), link], "fault");
+    if (link) return change([t("batch.done", { what: title }), link], "ok");
     const key = `done.${operation.kind}`;
     change(findText(key) ? t(key, { name: operation.subject_name }) : title, "ok");
   }

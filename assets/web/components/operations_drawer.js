@@ -1,5 +1,5 @@
 // Running operations at the bottom of every page, and why failed ones failed.
-import { duration, errorText, findText, t } from "../i18n.js";
+import { duration, errorText, findText, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, watch } from "../store.js";
 import { runningUploads, watchUploads } from "../uploads.js";
@@ -11,10 +11,23 @@ import { time } from "./time.js";
 
 const RECENT_MS = 3_600_000;
 
+/** Whether an operation is one for several VMs. It has no node, and no object with a page. */
+export const isBatch = (operation) => operation.noun === "batch";
+
+/** The name of an operation's object. That of a batch is its number of VMs, which the server has in English. */
+export function subjectName(operation) {
+  const count = isBatch(operation) && Number.parseInt(operation.subject_name, 10);
+  if (count) return t(count === 1 ? "vms.one" : "vms.n", { n: number(count) });
+  return operation.subject_name || operation.subject_id;
+}
+
+/** For a batch: the link to its result for each VM. */
+export const resultsLink = ({ id }) => h("a", { class: "link", href: to("operations", id) }, t("batch.show"));
+
 /** What an operation does: "Start web01". */
 export function operationTitle(operation) {
   const template = findText(`op.${operation.kind}`);
-  const name = operation.subject_name || operation.subject_id;
+  const name = subjectName(operation);
   return template ? template.replace("{name}", name) : `${operation.kind} ${name}`;
 }
 
@@ -73,7 +86,8 @@ export function operationLine(operation) {
           : duration((Date.now() - Date.parse(operation.created_at)) / 1000),
       ),
       h("span", { class: "hide-narrow clip by" }, operation.actor),
-      operation.problem && h("p", { class: "why" }, errorText(operation.problem)),
+      operation.problem &&
+        h("p", { class: "why" }, errorText(operation.problem), isBatch(operation) && [". ", resultsLink(operation)]),
     ),
     ...steps,
   ];

@@ -12,8 +12,10 @@ import { bytes, mebibytes, number, t, translate } from "../i18n.js";
 import { mayOpenForm } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
+import { LIMITS, planNote, sizeText } from "./plans.js";
 
 const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);
+const planDisk = (values) => findByName("plans", values.plan)?.disk_gb ?? 0;
 const boldText = (text) => h("b", {}, text);
 
 // The answer of the last placement preview, or null. Before it arrives, the node with the most free memory is assumed.
@@ -42,7 +44,12 @@ const FIELD_NOTES = {
         ]
       : t("fate.no-image");
   },
-  vcpu(value) {
+  plan(name) {
+    const plan = findByName("plans", name);
+    return plan ? planNote(plan) : !rowsOf("plans").size && t("vm-plan.none");
+  },
+  vcpu(value, values) {
+    if (values.plan) return t("vm-plan.sets");
     const best = bestNode();
     return (
       best && [
@@ -51,7 +58,8 @@ const FIELD_NOTES = {
       ]
     );
   },
-  memory_mb(value) {
+  memory_mb(value, values) {
+    if (values.plan) return t("vm-plan.sets");
     const best = bestNode();
     return (
       best &&
@@ -63,6 +71,7 @@ const FIELD_NOTES = {
   },
   disk_gb(value, values) {
     const image = findByName("images", values.image);
+    if (planDisk(values)) return t("fate.disk.plan", { gib: number(planDisk(values)) });
     if (image?.iso) return t("fate.disk.iso");
     return value === 0 && image ? t("fate.disk.image", { gib: number(image.virtual_gb) }) : null;
   },
@@ -92,9 +101,24 @@ const FIELD_NOTES = {
 const PLACEHOLDERS = {
   disk_gb(values) {
     const image = findByName("images", values.image);
-    return image && !image.iso ? image.virtual_gb : "";
+    return planDisk(values) || (image && !image.iso ? image.virtual_gb : "");
   },
 };
+
+function sizeOfPlan(values) {
+  const plan = findByName("plans", values.plan);
+  return plan ? { vcpu: plan.vcpu, memory_mb: plan.memory_mb } : {};
+}
+
+/** Fill in the disk of a chosen plan. A plan without one keeps a size that the user has typed. */
+function fillDiskFromPlan(fields) {
+  let filled = 0;
+  fields.element.querySelector("#f-plan").addEventListener("change", () => {
+    const values = fields.readValues();
+    if (planDisk(values) || values.disk_gb === filled) fields.fill("disk_gb", planDisk(values) || "");
+    filled = planDisk(values);
+  });
+}
 
 /** Offer the images of the node's mirror, until the user names another one. */
 async function offerMirrorImages(fields) {
@@ -110,7 +134,7 @@ async function offerMirrorImages(fields) {
 const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
 
 // The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer)`: the address to open afterwards. `start`:
-// initial values that differ from the defaults of the API.
+// initial values that differ from the defaults of the API. `notes`: instead of the usual notes beside the fields.
 const FORMS = {
   machines: {
     action: "CreateVm",
@@ -118,7 +142,10 @@ const FORMS = {
     path: "/v1/vms",
     title: "vm.create.title",
     groups: ["what", "size", "network", "guest", "notes"],
-    needs: ["images", "networks", "pools", "nodes", "vms"],
+    overrides: { plan: { "x-form": { group: "size", empty: "vm-plan.custom" }, describe: sizeText } },
+    locks: sizeOfPlan,
+    prepare: fillDiskFromPlan,
+    needs: ["images", "networks", "pools", "nodes", "vms", "plans"],
     list: "vms",
     button: "create.name",
     done: (answer) => to("machines", answer.vm),
@@ -186,6 +213,24 @@ const FORMS = {
     button: "create.name",
     done: () => to("storage"),
   },
+  plans: {
+    action: "AddPlan",
+    method: "POST",
+    path: "/v1/plans",
+    title: "vm-plan.create",
+    groups: ["size", "limits"],
+    overrides: {
+      ...inGroup("limits", ...LIMITS),
+      name: { "x-form": { hint: "plan-name" } },
+      memory_mb: { "x-form": { hint: "plan-memory" } },
+      disk_gb: { "x-form": { hint: "plan-disk" } },
+    },
+    notes: {},
+    needs: ["plans"],
+    list: "plans",
+    button: "create.name",
+    done: () => to("settings"),
+  },
   users: {
     action: "CreateUser",
     method: "POST",
@@ -213,14 +258,17 @@ const FORMS = {
     },
   },
 };
-const PAGE_OF_FORM = { users: "settings", tokens: "settings", vpc: "network" };
+const PAGE_OF_FORM = { plans: "settings", users: "settings", tokens: "settings", vpc: "network" };
 
 const PLACEMENT_FIELDS = [
   "image",
+  "plan",
   "memory_mb",
   "disk_gb",
   "pool",
   "firmware",
+  "secure_boot",
+  "tpm",
   "network",
   "project",
   "node",
@@ -241,7 +289,7 @@ function previewPlacement(onAnswer) {
     ask(values) {
       const query = new URLSearchParams(
         Object.entries(values).filter(
-          ([name, value]) => PLACEMENT_FIELDS.includes(name) && value !== null && value !== "",
+          ([name, value]) => PLACEMENT_FIELDS.includes(name) && ![null, "", false].includes(value),
         ),
       ).toString();
       if (query === lastQuery) return;
@@ -377,7 +425,8 @@ function drawForm(element, definition, pageName, schema) {
     groups: definition.groups,
     folded: definition.folded,
     overrides: definition.overrides,
-    consequences: FIELD_NOTES,
+    locks: definition.locks,
+    consequences: definition.notes ?? FIELD_NOTES,
     placeholders: PLACEHOLDERS,
     preset: { ...definition.start, ...Object.fromEntries(currentPlace().query) },
     onChange: () => fields && update(),

@@ -53,7 +53,7 @@ export function nodePage(name) {
     if (top.parentNode !== element) element.replaceChildren(...layout);
     replaceContent(top, heading(node, vms), stateReasons(node));
     replaceContent(mainColumn, vmsSection(node, vms), factsSection(node));
-    replaceContent(sideColumn, capacitySection(node), membershipSection(node));
+    replaceContent(sideColumn, capacitySection(node), numaSection(node), membershipSection(node));
     drawUsage(node);
   }
 
@@ -72,6 +72,7 @@ export function nodePage(name) {
   const stops = [
     watch("nodes", draw),
     watch("vms", draw),
+    watch("numa", draw),
     watch("replicas", draw),
     watch("failover", draw),
     watchStream((type) => type === "connection" && draw()),
@@ -231,6 +232,29 @@ function capacitySection(node) {
       null,
       t("node.ratio", { n: number((node.vcpus ?? 0) / node.cpus, 2) }),
     ),
+  );
+}
+
+/** What each NUMA node has left for VMs with dedicated cores. */
+function numaSection(node) {
+  const numaNodes = [...rowsOf("numa").values()].filter((numa) => numa.node === node.name);
+  if (!numaNodes.length) return null;
+  const free = (left, all, format = number) => t("numa.free", { free: format(left), all: format(all) });
+  return h(
+    "section",
+    { class: "section numa" },
+    h("div", { class: "section-head" }, h("h2", {}, t("numa.title"))),
+    numaNodes.map((numa) => [
+      h("h3", { class: "pad" }, t("numa.n", { n: numa.numa_node })),
+      h(
+        "dl",
+        { class: "facts pad" },
+        fact(t("numa.cpus"), free(numa.free_cpus, numa.cpus)),
+        fact(t("col.memory"), free(numa.free_memory_mb, numa.memory_mb, mebibytes)),
+        fact(t("fact.huge-pages"), numa.huge_pages ? free(numa.free_huge_pages, numa.huge_pages) : t("numa.no-pages")),
+      ),
+    ]),
+    h("p", { class: "muted small pad" }, t("numa.say")),
   );
 }
 

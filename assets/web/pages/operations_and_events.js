@@ -1,8 +1,9 @@
 // Operations and events: lists, the newest first, with the selected one beside them.
+import { resultList } from "../components/batch_results.js";
 import { fact } from "../components/detail_panel.js";
 import { h, shape } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
-import { operationTitle } from "../components/operations_drawer.js";
+import { isBatch, operationTitle, subjectName } from "../components/operations_drawer.js";
 import { operationProgress } from "../components/progress.js";
 import { column, resourcePage } from "../components/resource_page.js";
 import { actorText, eventElement, eventText, stepText, translatedElement } from "../components/server_messages.js";
@@ -30,6 +31,8 @@ const detailElement = (operation) =>
     : operation.state === "running"
       ? [operationProgress(operation), translatedElement(operation.step_said, operation.step)]
       : "";
+
+const nodeCell = (operation) => (isBatch(operation) ? h("span", { class: "muted" }, t("batch.node")) : operation.node);
 
 const exactTime = (text) => [dateTime(text), " · ", time(text)];
 
@@ -73,6 +76,18 @@ function stepsSection(operation) {
   return element;
 }
 
+/** For a batch, instead of steps. */
+function resultsSection(operation) {
+  const results = resultList(t("batch.results"));
+  results.follow(operation.id);
+  return h(
+    "section",
+    { class: "section batch-results" },
+    h("div", { class: "section-head" }, h("h3", {}, t("batch.results"))),
+    results.element,
+  );
+}
+
 const eventLine = (event) =>
   h(
     "li",
@@ -92,6 +107,9 @@ const drawnSteps = new WeakMap();
 function operationDetails(operation) {
   const detail = detailText(operation);
   const kind = statusKind(operationState(operation));
+  // Results stop following their batch when they leave the page.
+  if (isBatch(operation) && !drawnSteps.get(operation)?.isConnected)
+    drawnSteps.set(operation, resultsSection(operation));
   if (!drawnSteps.has(operation)) drawnSteps.set(operation, stepsSection(operation));
   return [
     detail &&
@@ -109,7 +127,7 @@ function operationDetails(operation) {
     h(
       "dl",
       { class: "facts" },
-      fact(t("fact.subject"), subjectLink(operation, operation.subject_name)),
+      fact(t("fact.subject"), subjectLink(operation, subjectName(operation))),
       fact(t("col.node"), operation.node),
       fact(t("col.actor"), operation.actor),
       fact(t("col.started"), exactTime(operation.created_at)),
@@ -163,7 +181,7 @@ export const operationsPage = (rest) =>
         }),
         column("what", "col.what", operationTitle, { class: "name k-name", head: true, value: operationTitle }),
         column("say", "col.say", detailElement, { class: "k-a wide", value: detailText }),
-        column("node", "col.node", (operation) => operation.node, { class: "p3" }),
+        column("node", "col.node", nodeCell, { class: "p3" }),
         column("actor", "col.actor", (operation) => operation.actor, { class: "p2" }),
         column("took", "col.took", (operation) => duration(durationSeconds(operation)), {
           class: "num p2",

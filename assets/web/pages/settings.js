@@ -1,4 +1,4 @@
-// Settings: the user's own account, all users, and API tokens.
+// Settings: the user's own account, plans, all users, and API tokens.
 import { languageAndTheme } from "../components/appearance.js";
 import { fact } from "../components/detail_panel.js";
 import { confirm, impactList } from "../components/dialog.js";
@@ -12,6 +12,7 @@ import { number, t } from "../i18n.js";
 import { isAllowed, mayOpenForm } from "../permissions.js";
 import { to } from "../router.js";
 import { loadState, reloadSoon, rowsOf, watch } from "../store.js";
+import { planLine } from "./plans.js";
 import { retentionSection } from "./retention.js";
 
 const label = (text, input) => h("label", { class: "field" }, h("span", {}, text), input);
@@ -185,7 +186,7 @@ function sessionLine(session, reload) {
   );
 }
 
-function accountsSection(kind, title, lineOf, emptyText, add, address) {
+function listSection(kind, title, lineOf, emptyText, add, address) {
   const { loaded, problem } = loadState(kind);
   const rows = [...rowsOf(kind).values()];
   return h(
@@ -257,8 +258,16 @@ export function settingsPage() {
               sessions.map((session) => sessionLine(session, loadSessions)),
             ),
           ),
+        listSection(
+          "plans",
+          t("settings.plans"),
+          planLine,
+          t("vm-plan.none"),
+          t("vm-plan.create"),
+          to("settings", "plans", "new"),
+        ),
         isAllowed("user.read") &&
-          accountsSection(
+          listSection(
             "users",
             t("settings.people"),
             userLine,
@@ -267,7 +276,7 @@ export function settingsPage() {
             to("settings", "users", "new"),
           ),
         isAllowed("token.read") &&
-          accountsSection(
+          listSection(
             "tokens",
             t("settings.tokens"),
             tokenLine,
@@ -279,7 +288,7 @@ export function settingsPage() {
       ),
     );
   }
-  const stops = ["users", "tokens"]
+  const stops = ["plans", "users", "tokens"]
     .filter((kind) => isAllowed(`${kind.slice(0, -1)}.read`))
     .map((kind) => watch(kind, draw));
   get("/v1/auth/whoami")

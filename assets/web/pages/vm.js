@@ -21,7 +21,7 @@ import { replicaFingerprint } from "./vm_replicas.js";
 import { schedulesTab } from "./vm_schedules.js";
 import { changeSettings, cloneVm } from "./vm_settings.js";
 import { snapshotsTab } from "./vm_snapshots.js";
-import { disksTab, eventsTab, networkTab, summaryTab } from "./vm_tabs.js";
+import { adoptedNote, disksTab, eventsTab, networkTab, summaryTab } from "./vm_tabs.js";
 
 const TABS = [
   "summary",
@@ -88,6 +88,7 @@ export function vmDetail(id, visit) {
   function draw() {
     vm = rowsOf("vms").get(id) ?? details;
     if (!vm) return drawMissing();
+    if (details?.adopted) vm = { ...vm, adopted: true }; // the list does not have it
     const fingerprint = JSON.stringify([
       vm,
       isStale(vm),
@@ -114,6 +115,7 @@ export function vmDetail(id, visit) {
       vm.project,
       vm.addresses,
       vm.disk_gb,
+      vm.adopted,
       isOnlyNode(),
       power.migrationOf(vm)?.id,
     ]);
@@ -139,6 +141,7 @@ export function vmDetail(id, visit) {
     if (drawTab) body.replaceChildren(...drawTab(vm, details).filter(Boolean));
     else if (MANAGED_TABS.includes(tab) && vm.ours === false)
       body.replaceChildren(h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node })));
+    else if (tab === "snapshots" && vm.adopted) body.replaceChildren(adoptedNote());
     // Before the VM was loaded, the body had other content.
     else if (view && view.element.parentNode !== body) body.replaceChildren(view.element);
     dispatchEvent(new Event("crumbs"));
@@ -291,8 +294,8 @@ function menuItems(vm, isOn, visit) {
   const hasPower = isOn || vm.desired === "on";
   const groups = [
     [
-      isRunning && !isOnlyNode() && item("migrate", "right", "vm.migrate", power.migrate),
-      item("clone", "copy", "vm.create", cloneVm),
+      isRunning && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
+      !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
     ],
     [
       hasPower && item("off", "power", "vm.power", power.powerOff),
@@ -304,7 +307,7 @@ function menuItems(vm, isOn, visit) {
       item("user-data", "console", "vm.secrets", editUserData),
     ],
     [
-      item("rebuild", "images", "vm.rebuild", rebuildVm, true),
+      !vm.adopted && item("rebuild", "images", "vm.rebuild", rebuildVm, true),
       item("destroy", "x", "vm.delete", () => power.deleteVm(vm, visit), true),
     ],
   ];

@@ -1,6 +1,8 @@
 // One action on several VMs, with a result for each.
+import { resultList } from "../components/batch_results.js";
 import { confirm, dialog } from "../components/dialog.js";
-import { h, shape } from "../components/dom.js";
+import { h } from "../components/dom.js";
+import { operationToast } from "../components/operation_toast.js";
 import { toast } from "../components/toast.js";
 import { send } from "../http.js";
 import { errorText, number, t } from "../i18n.js";
@@ -9,17 +11,18 @@ import { fetchRow, reloadSoon, rowsOf, watch } from "../store.js";
 import { canStart, path } from "./vm_actions.js";
 
 const PARALLEL_REQUESTS = 4;
+const MAX_BATCH_VMS = 1000;
 const MAX_NAMES = 30;
 const OLD_OPERATIONS_MS = 3000;
+const UNFINISHED = "[data-state=queued], [data-state=running]";
 const isOn = (vm) => ["running", "paused", "stopping"].includes(vm.state);
-// `concerns(vm)`: whether there is something to do.
+// `concerns(vm)`: whether there is something to do. `batch`: the end of the path for several VMs, if it is not `verb`.
 const ACTIONS = [
   { verb: "start", permission: "vm.power", body: {}, concerns: canStart },
   { verb: "stop", permission: "vm.power", body: { graceful: true }, concerns: (vm) => isOn(vm) || vm.desired === "on" },
   { verb: "reboot", permission: "vm.power", body: {}, concerns: isOn },
-  { verb: "snapshots", permission: "vm.snapshot", body: {}, concerns: () => true },
+  { verb: "snapshots", batch: "snapshot", permission: "vm.snapshot", body: {}, concerns: () => true },
 ];
-const SHAPES = { queued: "unknown", running: "work", done: "ok", skipped: "stop", failed: "fault" };
 
 /** The `selection` of the list of VMs; null if the user may do none of this. */
 export function vmSelection() {
@@ -43,29 +46,49 @@ function ask(action, vms) {
   });
 }
 
-/** The dialog with the results. Returns {box, show(vm, state, text)}. */
-function resultDialog(title, vms) {
-  const lines = new Map(vms.map((vm) => [vm.id, h("li")]));
-  const counts = Object.fromEntries(Object.keys(SHAPES).map((state) => [state, 0]));
-  const summary = h("p", { role: "status" });
-  const list = h("ul", { class: "lines bulk-results", tabindex: "0", "aria-label": title }, [...lines.values()]);
+/** The dialog with the results. Returns {box, show(vm, state, text), follow(batch)}. */
+function resultDialog(title) {
+  const { element, show, follow } = resultList(title);
   const close = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("close"));
-  const box = dialog(title, [summary, list, h("p", { class: "muted small pad" }, t("bulk.continues"))], [close]);
-  function show(vm, state, text = t(`outcome.${state}`)) {
-    const line = lines.get(vm.id);
-    if (line.dataset.state) counts[line.dataset.state] -= 1;
-    counts[state] += 1;
-    line.dataset.state = state;
-    line.replaceChildren(shape(SHAPES[state]), h("b", { class: "strong" }, vm.name), h("span", { class: "grow" }, text));
-    const present = Object.entries(counts).filter(([, n]) => n);
-    summary.textContent = present.map(([name, n]) => `${t(`outcome.${name}`)}: ${n}`).join(" · ");
-  }
-  for (const vm of vms) show(vm, "queued");
-  return { box, show };
+  const box = dialog(title, [element, h("p", { class: "muted small pad" }, t("bulk.continues"))], [close]);
+  element.addEventListener("click", (event) => event.target.closest("a") && box.close());
+  return { box, show, follow };
 }
 
-async function run({ verb, body, concerns }, vms, title) {
-  const { box, show } = resultDialog(title, vms);
+async function run(action, vms, title) {
+  const results = resultDialog(title);
+  const concerned = vms.filter((vm) => action.concerns(rowsOf("vms").get(vm.id) ?? vm));
+  const queued = new Set(concerned);
+  for (const vm of vms) results.show(vm, queued.has(vm) ? "queued" : "skipped");
+  const singles = [];
+  for (let first = 0; first < concerned.length; first += MAX_BATCH_VMS) {
+    const part = concerned.slice(first, first + MAX_BATCH_VMS);
+    if (part.length === 1 || !(await sendBatch(action, part, title, results))) singles.push(...part);
+  }
+  if (singles.length) await sendSingly(action, singles, results);
+}
+
+/** Returns false if nothing was changed and single requests may work: a VM is gone, or a node has an older release. */
+async function sendBatch({ verb, batch = verb, body }, vms, title, { box, show, follow }) {
+  try {
+    const { operation } = await send("POST", `/v1/batches/${batch}`, { ...body, vms: vms.map((vm) => vm.id) });
+    reloadSoon("operations");
+    // A toast takes over if the dialog is closed before the end.
+    const showToast = () => box.querySelector(UNFINISHED) && operationToast(operation, title);
+    if (!box.open) operationToast(operation, title);
+    else {
+      follow(operation);
+      box.addEventListener("close", showToast);
+    }
+  } catch (problem) {
+    if (problem.status === 404 || problem.code === "level-low") return false;
+    for (const vm of vms) show(vm, "failed", problem.message);
+    if (!box.open) toast(t("said.failed", { what: title, why: problem.message }), "fault");
+  }
+  return true;
+}
+
+async function sendSingly({ verb, body }, vms, { box, show }) {
   const running = new Map(); // VMs by the id of their operation
   const queue = vms.values();
 
@@ -79,10 +102,6 @@ async function run({ verb, body, concerns }, vms, title) {
 
   async function sendNext() {
     for (const vm of queue) {
-      if (!concerns(rowsOf("vms").get(vm.id) ?? vm)) {
-        show(vm, "skipped");
-        continue;
-      }
       try {
         const { operation, waits_for: node } = await send("POST", path(vm, verb), body);
         show(vm, operation ? "running" : "done", node ? t("said.waits", { name: vm.name, node }) : undefined);
@@ -96,7 +115,7 @@ async function run({ verb, body, concerns }, vms, title) {
     }
   }
 
-  box.addEventListener("close", watch("operations", () => rowsOf("operations").forEach(showOperation)));
+  if (box.open) box.addEventListener("close", watch("operations", () => rowsOf("operations").forEach(showOperation)));
   await Promise.all(Array.from({ length: PARALLEL_REQUESTS }, sendNext));
   // The store has only the latest operations.
   while (box.open && running.size) {

@@ -12,9 +12,10 @@ import { time } from "../components/time.js";
 import { toast } from "../components/toast.js";
 import { writeButton } from "../components/write_buttons.js";
 import { fetchAll, send } from "../http.js";
-import { errorText, mebibytes, number, t, timeOfDay, translate } from "../i18n.js";
+import { errorText, number, t, timeOfDay, translate } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, stream } from "../store.js";
+import { limitsText, sizeText } from "./plans.js";
 import { migrationOf } from "./vm_actions.js";
 import {
   addDiskButton,
@@ -114,12 +115,25 @@ function placementReasons({ placement }) {
   );
 }
 
-/** The limits that are set, as one text. */
-const limitsText = (limits = {}) =>
-  Object.entries(limits)
-    .filter(([, value]) => value)
-    .map(([name, value]) => t(`limit.${name}`, { n: number(value) }))
-    .join(", ");
+/** Numbers in order, with runs as ranges: "2–3, 6". */
+function rangesText(numbers) {
+  const ranges = [];
+  for (const n of numbers.toSorted((a, b) => a - b)) {
+    if (ranges.at(-1)?.[1] === n - 1) ranges.at(-1)[1] = n;
+    else ranges.push([n, n]);
+  }
+  return ranges.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
+}
+
+const pinningFacts = ({ cpus, numa_node: n, layout }) => [
+  fact(t("fact.dedicated"), rangesText(cpus), t("numa.n", { n })),
+  fact(t("fact.huge-pages"), t(layout.huge_pages ? "huge-pages.on" : "switch.off")),
+];
+
+const switchText = (isOn) => t(isOn ? "switch.on" : "switch.off");
+
+/** Instead of the buttons that change disks, interfaces and snapshots. */
+export const adoptedNote = () => h("p", { class: "muted" }, t("adopted.say"));
 
 const deviceActions = (...buttons) => h("div", { class: "btns device-actions" }, buttons);
 
@@ -130,12 +144,19 @@ export function summaryTab(vm, details) {
     "dl",
     { class: "facts" },
     fact(t("col.node"), vm.node && nodeLink(vm.node)),
-    fact(t("fact.size"), `${number(vm.vcpu)} vCPU, ${mebibytes(vm.memory_mb)}`),
+    fact(t("field.plan"), vm.plan),
+    fact(t("fact.size"), sizeText(vm)),
+    details?.pinning && pinningFacts(details.pinning),
     fact(t("col.disk"), vm.disk_gb ? `${number(vm.disk_gb)} GiB` : ""),
     fact(t("col.address"), (vm.addresses ?? []).join(", ")),
     fact(t("field.network"), vm.network),
     fact(t("col.image"), vm.image),
     fact(t("fact.firmware"), vm.firmware?.toUpperCase()),
+    // girginosvm does not know these of an adopted VM.
+    details && !vm.adopted && [
+      vm.firmware === "uefi" && fact(t("field.secure_boot"), switchText(details.secure_boot)),
+      fact(t("field.tpm"), switchText(details.tpm)),
+    ],
     fact(t("field.iso"), details?.iso, details?.boot === "iso" && t("iso.boots")),
     fact(t("group.limits"), limitsText(details?.limits)),
     acceleration(vm),
@@ -189,10 +210,11 @@ export function disksTab(vm, details) {
         fact(t("col.image"), disk.image, t(disk.full_copy ? "disk.whole" : "disk.overlay")),
       ),
       // Replicated disks cannot be changed.
-      !rowsOf("replicas").has(vm.id) && deviceActions(diskButtons(vm, disk)),
+      !rowsOf("replicas").has(vm.id) && !vm.adopted && deviceActions(diskButtons(vm, disk)),
     ),
   );
-  const copies = replicaSection(vm);
+  if (vm.adopted) return [...disks, adoptedNote()];
+  const copies = details.tpm ? h("p", { class: "muted" }, t("tpm.not-replicated")) : replicaSection(vm);
   const add = addDiskButton(vm);
   return rowsOf("replicas").has(vm.id) ? [copies, ...disks] : [...disks, add && h("div", {}, add), copies];
 }
@@ -235,14 +257,14 @@ export function networkTab(vm, details) {
             fact(t("nic.tap"), nic.tap),
             fact(t("nic.guard"), nic.address || nic.address6 ? t("nic.guarded") : ""),
           ),
-          deviceActions(removeInterfaceButton(vm, nic)),
+          !vm.adopted && deviceActions(removeInterfaceButton(vm, nic)),
         ),
       )
     : [h("p", { class: "muted" }, t("nic.no"))];
   const buttons = [addInterfaceButton(vm), details.nics.length > 0 && resetNetworkButton(vm)].filter(Boolean);
   return [
     ...interfaces,
-    buttons.length > 0 && h("div", { class: "btns" }, buttons),
+    vm.adopted ? adoptedNote() : buttons.length > 0 && h("div", { class: "btns" }, buttons),
     vm.state === "running" && details.nics.some((nic) => nic.network) && announceButton(vm),
   ];
 }

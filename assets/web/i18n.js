@@ -71,6 +71,8 @@ export const translateMessage = (message) => message && translate(`says.${messag
  * enough.
  */
 export function errorText({ code, detail }) {
+  const [, failed, all] = (code === "batch-failed" && /^(\d+) of (\d+) VMs failed$/.exec(detail)) || [];
+  if (all) return t("batch.failed", { failed: number(failed), all: number(all) });
   const title = findText(`title.${code}`);
   return title ? `${title}: ${detail}` : detail;
 }

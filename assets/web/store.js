@@ -40,7 +40,7 @@ const UNPAGED = ["plans", "numa"];
 const LISTS_BY_TABLE = {
   vm: ["vms", "nodes", "pools", "replicas", "protections", "numa"],
   vm_found: ["vms", "protections"],
-  vm_migration: ["protections"],
+  vm_migration: ["protections", "numa"],
   vm_foreign: ["vms"],
   vm_disk: ["vms", "pools"],
   vm_nic: ["vms"],
@@ -66,7 +66,7 @@ const LISTS_BY_TABLE = {
   pool: ["pools"],
   pool_found: ["pools"],
   disk_kept: ["disks", "pools"],
-  replica: ["replicas", "pools", "protections"],
+  replica: ["replicas", "pools", "protections", "numa"],
   replica_set: ["replicas", "protections"],
   replica_found: ["replicas", "protections"],
   ha_policy: ["failover", "protections"],

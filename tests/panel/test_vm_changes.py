@@ -266,9 +266,11 @@ def test_batch_shows_result_for_each_vm_in_dialog_and_operation(page: Page, node
     expect(page.locator("#detail h2")).to_contain_text("batch2")
     expect(page.locator("dialog")).to_have_count(0)
 
+    page.mouse.move(0, 0)  # a table under the pointer adds new rows at its end
     node.call("POST", "/v1/batches/snapshot", {"vms": [first, second], "name": "taken"})
     visit(page, "operations")
-    expect(page.locator("tr", has_text="Create a snapshot of 2 VMs")).to_contain_text("per VM")
+    newest = page.locator("tr[data-id]").first
+    expect(newest).to_contain_text("Create a snapshot of 2 VMs1 of 2 VMs failedper VM")
     page.locator(".drawer summary").click()
     page.locator(".drawer").get_by_role("link", name="Show results").click()
     page.locator(".drawer summary").click()

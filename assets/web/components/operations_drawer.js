@@ -14,6 +14,9 @@ const RECENT_MS = 3_600_000;
 /** Whether an operation is one for several VMs. It has no node, and no object with a page. */
 export const isBatch = (operation) => operation.noun === "batch";
 
+/** A number to sort by. A batch has the time of the operations of its VMs, and counts as the newest of them. */
+export const startOrder = (operation) => Date.parse(operation.created_at) + (isBatch(operation) ? 0.5 : 0);
+
 /** The name of an operation's object. That of a batch is its number of VMs, which the server has in English. */
 export function subjectName(operation) {
   const count = isBatch(operation) && Number.parseInt(operation.subject_name, 10);
@@ -99,7 +102,7 @@ export function operationsDrawer() {
   const list = h("ul", { class: "ops" });
   const details = h("details", { class: "drawer" }, summary, list);
   const draw = () => {
-    const operations = [...rowsOf("operations").values()];
+    const operations = [...rowsOf("operations").values()].sort((a, b) => startOrder(b) - startOrder(a));
     const running = operations.filter((operation) => operation.state === "running");
     const uploads = runningUploads();
     const runningCount = running.length + uploads.length;

@@ -135,6 +135,7 @@ const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [nam
 
 // The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer)`: the address to open afterwards. `start`:
 // initial values that differ from the defaults of the API. `notes`: instead of the usual notes beside the fields.
+// `taken`: the text for a name that exists, instead of the server's.
 const FORMS = {
   machines: {
     action: "CreateVm",
@@ -218,7 +219,7 @@ const FORMS = {
     method: "POST",
     path: "/v1/plans",
     title: "vm-plan.create",
-    groups: ["size", "limits"],
+    groups: ["what", "limits"],
     overrides: {
       ...inGroup("limits", ...LIMITS),
       name: { "x-form": { hint: "plan-name" } },
@@ -226,6 +227,7 @@ const FORMS = {
       disk_gb: { "x-form": { hint: "plan-disk" } },
     },
     notes: {},
+    taken: "vm-plan.taken",
     needs: ["plans"],
     list: "plans",
     button: "create.name",
@@ -483,7 +485,7 @@ function drawForm(element, definition, pageName, schema) {
       const faults = problem.faults.length
         ? problem.faults
         : ["name-taken", "pool-exists", "network-exists", "image-exists", "token-exists"].includes(problem.code)
-          ? [{ pointer: "/name", detail: problem.message }]
+          ? [{ pointer: "/name", detail: definition.taken ? t(definition.taken) : problem.message }]
           : [];
       if (!fields.showErrors(faults)) error.show(problem);
       element.parentElement?.scrollTo(0, 0);

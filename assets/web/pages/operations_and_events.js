@@ -3,7 +3,7 @@ import { resultList } from "../components/batch_results.js";
 import { fact } from "../components/detail_panel.js";
 import { h, shape } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
-import { isBatch, operationTitle, subjectName } from "../components/operations_drawer.js";
+import { isBatch, operationTitle, startOrder, subjectName } from "../components/operations_drawer.js";
 import { operationProgress } from "../components/progress.js";
 import { column, resourcePage } from "../components/resource_page.js";
 import { actorText, eventElement, eventText, stepText, translatedElement } from "../components/server_messages.js";
@@ -189,7 +189,7 @@ export const operationsPage = (rest) =>
         }),
         column("started", "col.started", (operation) => time(operation.created_at), {
           class: "num k-b",
-          value: (operation) => operation.created_at,
+          value: startOrder,
         }),
       ],
     },

@@ -25,7 +25,7 @@ const LISTS = {
   failover: ["/v1/ha/summary"],
   protections: ["/v1/ha/vms", { sort: "vm" }],
   decisions: ["/v1/ha/history", { sort: "-id", limit: String(MAX_DECISIONS) }],
-  plans: ["/v1/plans", {}, withIds((plan) => plan.name)],
+  plans: ["/v1/plans", { sort: "vcpu" }, withIds((plan) => plan.name)],
   numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
@@ -35,7 +35,7 @@ const LISTS = {
 // These answer with one object. It becomes the row `cluster`.
 const SINGLE_ROWS = ["failover"];
 // These answer with all their items, and take no query.
-const UNPAGED = ["plans", "numa"];
+const UNPAGED = ["numa"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
   vm: ["vms", "nodes", "pools", "replicas", "protections", "numa"],

@@ -16,6 +16,8 @@ DRIVER_FILES = (
     "hypervisor/drbd/",
     "hypervisor/fake/",
     "hypervisor/lease/",
+    "hypervisor/migration/file_transfer.py",
+    "hypervisor/migration/snapshot_files.py",
     "hypervisor/net/",
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",

@@ -18,7 +18,7 @@ from tests.support.recorded_vm_changes import end_task, settle
 def record_plans(log: LogRecorder) -> None:
     log.run(ReportNode(node=NODE, name="h1", facts=FACTS, reserve_bytes=2 * GIB, capabilities=capabilities(sockets=1)))
     log.run(AddPlan(name="vds-tiny", vcpu=3, memory_mb=1024, disk_iops=100))
-    log.expect_refusal("name-taken", AddPlan(name="vds-tiny", vcpu=1, memory_mb=1024))
+    log.expect_refusal("plan-exists", AddPlan(name="vds-tiny", vcpu=1, memory_mb=1024))
     names = {"image": "tiny", "network": "default", "pool": "default"}
     options = {"node": NODE, "plan": "vds-tiny", **{noun: log.id(noun, name) for noun, name in names.items()}}
     vm = log.run(CreateVm(name="dedicated", tpm=True, secure_boot=True, firmware="uefi", **options))["vm"]

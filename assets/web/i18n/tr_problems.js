@@ -251,6 +251,7 @@ export default {
   "title.permission-missing": "Rolünüz buna izin vermiyor",
   "title.pin-missing": "Adres sabitlenmemiş",
   "title.pki-damaged": "Düğümün sertifikaları zarar görmüş",
+  "title.plan-exists": "Bu adda bir plan zaten var",
   "title.plan-missing": "Plan bulunamadı",
   "title.pool-exists": "Depolama havuzu zaten var",
   "title.pool-faulty": "Depolama havuzu kullanılamıyor",

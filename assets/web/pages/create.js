@@ -133,9 +133,9 @@ async function offerMirrorImages(fields) {
 
 const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
 
+const NAME_ERRORS = ["name-taken", "plan-exists", "pool-exists", "network-exists", "image-exists", "token-exists"];
 // The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer)`: the address to open afterwards. `start`:
 // initial values that differ from the defaults of the API. `notes`: instead of the usual notes beside the fields.
-// `taken`: the text for a name that exists, instead of the server's.
 const FORMS = {
   machines: {
     action: "CreateVm",
@@ -227,7 +227,6 @@ const FORMS = {
       disk_gb: { "x-form": { hint: "plan-disk" } },
     },
     notes: {},
-    taken: "vm-plan.taken",
     needs: ["plans"],
     list: "plans",
     button: "create.name",
@@ -484,8 +483,8 @@ function drawForm(element, definition, pageName, schema) {
       key = newKey();
       const faults = problem.faults.length
         ? problem.faults
-        : ["name-taken", "pool-exists", "network-exists", "image-exists", "token-exists"].includes(problem.code)
-          ? [{ pointer: "/name", detail: definition.taken ? t(definition.taken) : problem.message }]
+        : NAME_ERRORS.includes(problem.code)
+          ? [{ pointer: "/name", detail: problem.message }]
           : [];
       if (!fields.showErrors(faults)) error.show(problem);
       element.parentElement?.scrollTo(0, 0);

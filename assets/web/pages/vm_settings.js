@@ -96,7 +96,7 @@ function settingsDialog(vm, plans) {
 }
 
 export const changeSettings = (vm) =>
-  Promise.all([get(path(vm)), get("/v1/plans")]).then(
+  Promise.all([get(path(vm)), get("/v1/plans?sort=vcpu&limit=1000")]).then(
     ([details, plans]) => settingsDialog(details, plans.items),
     showFailure,
   );

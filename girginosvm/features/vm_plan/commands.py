@@ -57,7 +57,7 @@ class AddPlan(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Plan:
         if tx.one("SELECT 1 FROM plan WHERE name = ?", (self.name,)):
             hint = f"delete it first, which changes no VM: girginosvm plan rm {self.name}"
-            raise Conflict("name-taken", f"there is already a plan named {self.name}", hint=hint)
+            raise Conflict("plan-exists", f"there is already a plan named {self.name}", hint=hint)
         if tx.one("SELECT 1 FROM plan LIMIT 1 OFFSET ?", (MAX_PLANS - 1,)):
             raise Invalid("body-invalid", f"there are {MAX_PLANS} plans, which is the limit")
         tx.insert("plan", created_index=tx.index, **msgspec.structs.asdict(self))

@@ -1,54 +1,19 @@
 """What an operator does with one running VM, on real libvirt and QEMU. The guest is checked through its console."""
 
-import itertools
-import re
-import subprocess
-import sys
+import asyncio
 from pathlib import Path
 
 import pytest
 
 from girginosvm.hypervisor.cloud_init_iso import build_iso
+from tests.support import consoles, vnc_client
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import NETWORK_OPTIONS, CommandError, LabNode
 from tests.support.lab.namespaces import wait_until
-from tests.support.node_processes import REPO
+from tests.support.lab.serial_guest import Guest
+from tests.support.node_processes import LocalApi
 
 pytestmark = pytest.mark.lab
-
-_marks = itertools.count()
-
-
-class Guest:
-    """The shell on the serial port of a VM, through `vm console`."""
-
-    def __init__(self, node: LabNode, name: str = "web") -> None:
-        self.node, self.name, self.boots = node, name, 0
-
-    def wait_for_boot(self) -> None:
-        self.boots += 1
-        wait_until(lambda: self.node.run_text("vm", "serial", self.name).count("TINY READY") >= self.boots, 180, "boot")
-
-    def run(self, command: str) -> str:
-        argv = ["timeout", "120", sys.executable, "-m", "girginosvm", "vm", "console", self.name]
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        with subprocess.Popen([*argv, "--root", str(self.node.host.root)], cwd=REPO, **pipes) as console:
-            mark, output = next(_marks), b""
-            console.stdin.write(f"echo {mark}'<'$({command})'>'\n".encode())
-            console.stdin.flush()
-            while not (found := re.search(rf"^{mark}<(.*)>".encode(), output, re.MULTILINE)):
-                chunk = console.stdout.read1()
-                assert chunk, output
-                output += chunk
-            console.stdin.write(b"\x1d")
-        assert console.returncode == 0
-        return found[1].decode()
-
-    def wait_for(self, command: str, expected: str) -> None:
-        wait_until(lambda: self.run(command) == expected, 60, f"{command} to print {expected}")
-
-    def definition(self) -> str:
-        return self.node.host.run("virsh", "dumpxml", self.node("vm", "show", self.name)["id"]).stdout
 
 
 @pytest.fixture(scope="module")
@@ -88,6 +53,23 @@ def test_limits_apply_to_running_vm(node: LabNode, web: Guest) -> None:
     assert "<total_iops_sec>500<" in web.definition()
     node("vm", "set", "web", "--disk-iops", "0")
     assert "iotune" not in web.definition()
+
+
+async def test_vnc_shows_the_screen_and_the_guest_gets_its_keys(node: LabNode, web: Guest) -> None:
+    # Instead of restarting, the kernel answers Ctrl-Alt-Del with a signal for the process that reads the keyboard.
+    reader = 'trap "echo ctrl-alt-del" INT; echo $$ >cad_pid; echo 0 >ctrl-alt-del; while :; do head -1; done'
+    web.run(f"cd /proc/sys/kernel; openvt -c 1 -- sh -c 'exec >/typed; {reader}'")
+    web.wait_for("cat /proc/sys/kernel/ctrl-alt-del", "0")
+    api = LocalApi(node.host.root)
+    async with asyncio.timeout(120):
+        screen = vnc_client.VncClient(await consoles.connect(api, consoles.create_ticket(api, "web", "vnc")))
+        await screen.handshake()
+        assert len(set(await screen.read_frame())) > 1
+        await screen.press(vnc_client.CONTROL, vnc_client.ALT, vnc_client.DELETE)
+        for key in (*b"hello", vnc_client.RETURN):
+            await screen.press(key)
+        await asyncio.to_thread(web.wait_for, "sort /typed", "ctrl-alt-del hello")
+        await screen.close()
 
 
 def test_revert_with_memory_continues_the_guest_and_clone_has_the_snapshot(node: LabNode, web: Guest) -> None:

@@ -6,9 +6,9 @@ from girginosvm.http import websocket
 from tests.support.node_processes import LocalApi
 
 
-def create_ticket(node: LocalApi, vm: str) -> str:
+def create_ticket(node: LocalApi, vm: str, kind: str = "serial") -> str:
     """Return the path of the WebSocket."""
-    return str(node.call("POST", f"/v1/vms/{vm}/console", {})["path"])
+    return str(node.call("POST", f"/v1/vms/{vm}/console", {"kind": kind})["path"])
 
 
 async def connect(node: LocalApi, path: str) -> websocket.WebSocketChannel:

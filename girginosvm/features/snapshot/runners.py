@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterator
 from typing import Final
 
 from girginosvm.core.errors import HostError
@@ -23,6 +24,17 @@ def _spec(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSp
     return SnapshotSpec(vm=work.vm.id, id=snapshot, disks=disks, memory_path=memory_path)
 
 
+@contextlib.contextmanager
+def _explaining_full_pool(work: TaskContext, consequence: str) -> Iterator[None]:
+    """QEMU, libvirt and qemu-img report a full file system only in their texts."""
+    try:
+        yield
+    except HostError as error:
+        if "No space left" not in error.detail and "Disk quota" not in error.detail:
+            raise
+        raise HostError("disk-full", f"the storage pool {work.vm.disks[0].pool} is full; {consequence}") from error
+
+
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
     """After a failure nothing of it is left."""
     host, spec = work.node.host, _spec(work, task.id, task.memory_path)
@@ -32,7 +44,8 @@ async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskRe
         if allocated_bytes > task.available_bytes:
             sizes = f"{format_size(allocated_bytes)}, and its pool has {format_size(task.available_bytes)} left"
             raise HostError("pool-full", f"no snapshot was created: it can grow to {sizes}")
-        return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
+        with _explaining_full_pool(work, "no snapshot was created"):
+            return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
     except HostError:
         with contextlib.suppress(HostError):
             await host.snapshots.delete(spec)
@@ -45,21 +58,28 @@ async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
 
 async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
     for snapshot, memory_path in task.memory_paths.items():
-        await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))
+        with _explaining_full_pool(work, "deleting a snapshot needs a little free space too"):
+            await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))
 
 
 async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
     snapshots, spec = work.node.host.snapshots, _spec(work, task.snapshot)
     clone = await work.node.read(lambda reader: desired_vm(reader, work.node, task.clone))
-    try:
-        if task.is_temporary:
-            await snapshots.create(spec)
-        for source, target in zip(spec.disks, clone.disks, strict=True):
-            await work.steps.run(clone, plans.EnsureVolume(target))
-            await snapshots.export(task.snapshot, source, disk_spec(clone, target))
-    finally:
-        if task.is_temporary:
-            await snapshots.delete(spec)
+    with _explaining_full_pool(work, "no clone was created"):
+        try:
+            if task.is_temporary:
+                await snapshots.create(spec)
+            for source, target in zip(spec.disks, clone.disks, strict=True):
+                await work.steps.run(clone, plans.EnsureVolume(target))
+                await snapshots.export(task.snapshot, source, disk_spec(clone, target))
+        except HostError:
+            for target in clone.disks:  # first: they may have filled the pool, and deleting the snapshot needs space
+                with contextlib.suppress(HostError):
+                    await work.node.host.volumes.remove(target.path)
+            raise
+        finally:
+            if task.is_temporary:
+                await snapshots.delete(spec)
 
 
 RUNNERS: Final[dict[type, object]] = {

@@ -11,6 +11,7 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem, Unavailable
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.vm_types import Counters
 from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files, requests
 from girginosvm.features.metrics.prometheus import format_metrics
@@ -62,8 +63,12 @@ async def _vm_history(context: NodeContext, request: requests.ShowVmHistory, act
 async def _node_load(context: NodeContext, request: requests.ListNodeLoad, actor: Actor) -> VmLoads:
     if request.node != context.node:
         return await _ask(context, request.node, "load", actor, VmLoads)
-    loads = await asyncio.to_thread(present_loads, context)
-    running = (row for row in await _own_vms(context) if row["id"] in loads)
+    return await asyncio.to_thread(_own_loads, context, await _own_vms(context))
+
+
+def _own_loads(context: NodeContext, rows: list[Row]) -> VmLoads:
+    loads = present_loads(context)
+    running = (row for row in rows if row["id"] in loads)
     names = {row["id"]: {"id": row["id"], "name": row["name"], "node": context.node_name} for row in running}
     return VmLoads([VmLoad(**msgspec.structs.asdict(loads[vm]), **fields) for vm, fields in names.items()])
 
@@ -82,9 +87,16 @@ async def _top(context: NodeContext, request: requests.ListVmLoad, actor: Actor)
 
 
 async def _export(context: NodeContext, request: requests.ExportMetrics, actor: Actor) -> str:
-    counters, node = await context.host.usage.read(), {"node": context.node_name}
-    vms = [(row | node, counters[row["id"]]) for row in await _own_vms(context) if row["id"] in counters]
-    return format_metrics("node", [(node, counters[""])]) + format_metrics("vm", vms)
+    counters = await context.host.usage.read()
+    parts = await asyncio.to_thread(_format_all, context.node_name, await _own_vms(context), counters)
+    return "".join(parts)  # not in the thread: each thread's heap would stay as large as the text
+
+
+def _format_all(name: str, rows: list[Row], counters: dict[str, Counters]) -> list[str]:
+    """Takes 0.1 s for 10,000 VMs, which is too long for the event loop."""
+    node = {"node": name}
+    vms = [(row | node, counters[row["id"]]) for row in rows if row["id"] in counters]
+    return [*format_metrics("node", [(node, counters[""])]), *format_metrics("vm", vms)]
 
 
 HANDLERS: Final[dict[type, object]] = {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from girginosvm.core.vm_types import Counters
@@ -20,14 +21,14 @@ _METRICS: Final = (
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
-def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> str:
-    """``kind`` is ``node`` or ``vm``. ``subjects`` has the labels and the counters of each."""
+def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> Iterator[str]:
+    """The text of one metric after the other. ``kind`` is ``node`` or ``vm``. ``subjects`` has the labels and the
+    counters of each."""
     labels = [",".join(f'{key}="{text.translate(_ESCAPES)}"' for key, text in each.items()) for each, _ in subjects]
-    lines = []
     for suffix, field, divisor, description in _METRICS:
         name = f"girginosvm_{kind}_{suffix}"
-        lines += [f"# HELP {name} {description}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"]
+        lines = [f"# HELP {name} {description}\n# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n"]
         for text, (_, counters) in zip(labels, subjects, strict=True):
             value = getattr(counters, field)
-            lines.append(f"{name}{{{text}}} {value / divisor if divisor > 1 else value}")
-    return "".join(f"{line}\n" for line in lines)
+            lines.append(f"{name}{{{text}}} {value / divisor if divisor > 1 else value}\n")
+        yield "".join(lines)

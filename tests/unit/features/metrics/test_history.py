@@ -40,5 +40,5 @@ def test_rates_are_per_second_and_missing_after_restart():
 
 
 def test_text_of_users_stays_inside_its_label():
-    text = format_metrics("vm", [({"project": 'a"} 1\n\\'}, replace(IDLE, cpu_ns=1_500_000_000))])
-    assert 'girginosvm_vm_cpu_seconds_total{project="a\\"} 1\\n\\\\"} 1.5' in text.splitlines()
+    parts = format_metrics("vm", [({"project": 'a"} 1\n\\'}, replace(IDLE, cpu_ns=1_500_000_000))])
+    assert 'girginosvm_vm_cpu_seconds_total{project="a\\"} 1\\n\\\\"} 1.5' in "".join(parts).splitlines()

@@ -87,7 +87,7 @@ golden: setup ## write the golden files; look at the difference before you commi
 exe: setup ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)
 	@PY=$(PY) nice -n 10 build/compile.sh
 
-bench: setup ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,rest,stages,place,fleet,lists,crowd,boot,snapshot,drbd,move,failover,firewall
+bench: setup ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,rest,stages,place,fleet,lists,crowd,metrics,boot,login,snapshot,drbd,move,failover,firewall
 	@ONLY=$(ONLY) $(PY) -m tests.benchmarks
 
 rpm: exe ## the package for AlmaLinux 10, in dist

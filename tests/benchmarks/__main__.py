@@ -1,8 +1,8 @@
 """`make bench`: runs the benchmarks and prints each result beside a comparison. `make bench ONLY=commits,boot` runs
 some of them.
 
-The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `move` and `failover` start real
-VMs.
+The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move` and
+`failover` start real VMs.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from tests.benchmarks import (
     http_writes,
     large_database,
     list_requests,
+    load_metrics,
     migration,
     placement,
     raft_cluster,
@@ -29,6 +30,7 @@ from tests.benchmarks import (
     startup,
     vm_boot,
     vm_changes,
+    vm_login,
     write_stages,
 )
 from tests.support.node_processes import Node, create_qcow2
@@ -45,7 +47,9 @@ BENCHMARKS = {
     "fleet": "concurrent creates on three nodes, and a joining node",
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
+    "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
     "boot": "boot time of a real VM",
+    "login": "from vm create to the login prompt, beside virt-install",
     "snapshot": "snapshots and the console of a real VM",
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
@@ -79,10 +83,13 @@ def main() -> int:
             placement.measure(folder / "place")
         if "fleet" in selected:
             cluster_load.measure(folder / "fleet")
+        if "metrics" in selected:
+            load_metrics.measure(folder / "metrics")
         if {"start", "lists", "crowd"} & set(selected):
             measure_on_node(folder / "node", selected)
         for name, module in (
             ("boot", vm_boot),
+            ("login", vm_login),
             ("snapshot", vm_changes),
             ("drbd", replicated_disk),
             ("move", migration),

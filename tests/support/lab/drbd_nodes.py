@@ -77,8 +77,8 @@ class DrbdNode:
 
 
 class EmulatedNode(DrbdNode):
-    def __init__(self, state: Path, switch: ReplicationSwitch, number: int) -> None:
-        self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}")
+    def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 768) -> None:
+        self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
         self.root = Path("/")
 
     def boot(self) -> None:

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from girginosvm.hypervisor.cloud_init_iso import build_iso
-from tests.e2e.test_vm_changes import Guest
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.efi_disks import PROGRAMS, efi_disk
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import NETWORK_OPTIONS, CommandError, LabNode
 from tests.support.lab.namespaces import wait_until
+from tests.support.lab.serial_guest import Guest
 
 pytestmark = pytest.mark.lab
 

@@ -94,6 +94,8 @@ def execute_all(invocations: list[Invocation], client: Client, console: Console)
     """Carry out a command for several objects, after one confirmation. Returns the exit code of the first failure."""
     tasks = [_Task(invocation, str(next(iter(invocation.positional_values.values())))) for invocation in invocations]
     first, refused = invocations[0], dict[Invocation, CliError]()
+    if first.command["name"] == "vm set" and "name" in first.values and len(tasks) > 1:
+        raise usage_error(f"--name renames one VM, not {len(tasks)}")
     if first.command.get("destructive"):
         if first.options._dry_run:
             return confirmation.dry_run(invocations, client, console)

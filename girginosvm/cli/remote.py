@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from functools import partial
 from typing import Any, Final
 
@@ -87,6 +88,9 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
         value = {**with_names(value, ended), "state": ended["state"]}
     elif operation and options._no_wait:
         value = _describe_operation(client, operation, value)
+    if command["name"] == "vm migrate" and isinstance(value, dict) and value.get("node"):
+        with contextlib.suppress(CliError):
+            value["node"] = client.get(f"/v1/nodes/{value['node']}").value["name"]
     if value is not None:
         console.print_result(_with_given_names(value, invocation) if invocation.is_table else value, invocation)
     print_disk_hint(invocation, console)
@@ -182,7 +186,8 @@ def _describe_operation(client: Client, operation: str, answer: dict[str, Any]) 
 def with_names(answer: dict[str, Any], operation: dict[str, Any]) -> dict[str, Any]:
     """Add the name of the operation's object, and replace the ID of the node by its name."""
     subject = {"name": operation["subject_name"]} if operation.get("subject_name") else {}
-    node = {"node": operation["node"]} if "node" in answer and operation.get("node") else {}
+    is_same_node = operation.get("kind") != "vm.migrate"  # its answer has the target, and its operation the source
+    node = {"node": operation["node"]} if "node" in answer and operation.get("node") and is_same_node else {}
     return {**subject, **answer, **node}
 
 

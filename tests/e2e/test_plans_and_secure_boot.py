@@ -93,6 +93,8 @@ def test_secure_boot_refuses_what_booted_before_and_tpm_stays(node: LabNode) -> 
     assert tpm_state(node, vm).read_bytes() == state
     node("vm", "start", "locked")
     assert wait_for_firmware(node, "locked", started, REFUSED, after=printed) == REFUSED
+    node("vm", "stop", "locked", "--force")
+    node("vm", "set", "locked", "--no-tpm")
     node("vm", "delete", "locked", "--force", "--purge", "--yes")
     assert not tpm_state(node, vm).exists()
     assert not list((node.host.state / "libvirt/qemu/nvram").iterdir())

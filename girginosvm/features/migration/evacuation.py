@@ -15,7 +15,7 @@ from girginosvm.state.tx import Tx
 
 # Migrations from and to one node at a time. More of them share its network and disks, and each takes longer.
 MAX_PARALLEL: Final = 2
-# After a failed migration, a VM is tried again after this time.
+# If its last migration has failed, a VM is tried again after this time.
 RETRY_MS: Final = 10 * 60 * 1000
 
 Vm = Annotated[str, field("ID of the VM.", max_length=64)]
@@ -23,8 +23,9 @@ Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 _MOVABLE: Final = f"""SELECT vm.id FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE {{condition}} AND vm.power = 'on' AND vm.doomed = '' AND vm.adopted = 0 AND f.state = 'running'
   AND f.generation = vm.generation AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
-  AND NOT EXISTS (SELECT 1 FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
-    AND o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS})
+  AND NOT ifnull((SELECT o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS}
+    FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
+    ORDER BY o.created_index DESC, o.id LIMIT 1), 0)
   ORDER BY vm.memory_bytes, vm.id LIMIT ?"""
 
 

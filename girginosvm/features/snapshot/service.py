@@ -41,7 +41,7 @@ def get_snapshot(db: Reader | Tx, vm: str, name: str) -> Row:
 def require_no_snapshots(db: Reader | Tx, vm: Row, what: str) -> None:
     """Raise Conflict ``vm-has-snapshots``. ``what`` continues "the VM cannot"."""
     if snapshots_of(db, vm["id"]):
-        hint = f"delete them first: girginosvm vm snapshot list {vm['name']}"
+        hint = f"delete each of them first: girginosvm vm snapshot rm {vm['name']} --name NAME"
         raise Conflict("vm-has-snapshots", f"VM {vm['name']} cannot {what} while it has snapshots", hint=hint)
 
 

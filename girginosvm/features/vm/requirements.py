@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.tuning_types import HostCapabilities
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import capabilities_by_node
@@ -51,4 +51,4 @@ def require_uefi(firmware: str, options: VmOptions) -> None:
     if options.secure_boot and firmware != "uefi":
         detail = "Secure Boot needs the firmware UEFI, but the VM or its image has BIOS"
         hint = "use an image that boots with UEFI, and --firmware uefi; or use --no-secure-boot"
-        raise Invalid("body-invalid", detail, hint=hint, errors=(FieldError("/secure_boot", detail),))
+        raise Invalid("body-invalid", detail, hint=hint)

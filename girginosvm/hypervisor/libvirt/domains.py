@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shutil
 import time
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Iterable
@@ -45,6 +46,7 @@ _GUEST_REQUEST_TIMEOUT_S: Final = 40
 _CALL_TIMEOUT_S: Final = 30
 # The longest time from the first guest that a host shuts down to the host's next boot.
 _MAX_HOST_REBOOT_S: Final = 600
+_TPM_DIRECTORY: Final = Path("/var/lib/libvirt/swtpm")
 
 
 class LibvirtDomains:
@@ -352,7 +354,14 @@ def _undefine(connection: Any, vm: str, generation: int, *, keep_tpm: bool) -> N
     flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
     if connection.getType() == "QEMU":
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_NVRAM | (libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM if keep_tpm else 0)
+        if not keep_tpm:
+            remove_tpm_state(domain)
     domain.undefineFlags(flags)
+
+
+def remove_tpm_state(domain: Any) -> None:
+    """libvirt deletes it only with a definition that still has the TPM."""
+    shutil.rmtree(_TPM_DIRECTORY / domain.UUIDString(), ignore_errors=True)
 
 
 def _adopt(connection: Any, vm: str, generation: int) -> None:

@@ -21,7 +21,7 @@ from girginosvm.core.pool_paths import format_of
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
-from girginosvm.hypervisor.libvirt.domains import create_directories
+from girginosvm.hypervisor.libvirt.domains import create_directories, remove_tpm_state
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
@@ -239,5 +239,6 @@ def _discard(connection: Any, vm: str, generation: int) -> None:
     if domain.isActive():
         domain.destroy()
     if is_persistent:
+        remove_tpm_state(domain)
         flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
         domain.undefineFlags(flags | libvirt.VIR_DOMAIN_UNDEFINE_NVRAM)

@@ -133,3 +133,14 @@ def test_batch_with_unknown_outcome_is_not_sent_again_for_each_vm(agent: Any, ru
     agent.on("POST", "/v1/batches/reboot", (500, {"family": "Bug", "code": "internal-error", "detail": "failed"}))
     assert run_cli("vm reboot a b").code == 70
     assert {request.path for request in agent.requests} == {"/v1/batches/reboot"}
+
+
+def test_several_vms_are_not_given_one_name(agent: Any, run_cli: Callable[..., Any]) -> None:
+    assert (run_cli("vm set a b --name c").code, agent.requests) == (2, [])
+
+
+def test_migration_prints_its_target(agent: Any, run_cli: Callable[..., Any]) -> None:
+    agent.on("POST", "/v1/vms/a/migrate", (202, {"vm": "id-a", "operation": "op", "node": "id-2"}))
+    agent.on("GET", "/v1/operations/op", (200, {"id": "op", "kind": "vm.migrate", "node": "h1", "state": "done"}))
+    agent.on("GET", "/v1/nodes/id-2", (200, {"name": "h2"}))
+    assert json.loads(run_cli("vm migrate a --json").stdout)["node"] == "h2"

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from girginosvm.core.units import GIB, MIB
-from girginosvm.features.migration.commands import CancelMigration
-from girginosvm.features.migration.evacuation import MoveVmAway
+from girginosvm.features.migration.commands import CancelMigration, MigrateVm
+from girginosvm.features.migration.evacuation import MoveVmAway, next_moves
 from girginosvm.features.migration.evacuation_status import Evacuation, ShowEvacuation
-from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
+from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.node.commands import BeginMaintenance, EndMaintenance
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, Engine
@@ -90,3 +90,17 @@ def test_cancelled_migration_is_tried_again_later(two: Engine) -> None:
     two.ahead_ms = 11 * 60 * 1000
     add_node(two, "n2")
     assert states(evacuation(two)) == {"web": ("waiting", "")}
+
+
+def test_failure_before_a_successful_migration_does_not_delay_maintenance(two: Engine) -> None:
+    vm = running_vm(two, "a")
+    two.run(MigrateVm(vm=vm))
+    two.run(EndMigration(vm=vm, node=NODE, generation=1, problem_code="migration-cancelled", problem="cancelled"))
+    two.run(ReportLeftover(vm=vm, node="n2", generation=1), node="n2")
+    two.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=2))
+    two.run(MigrateVm(vm=vm))
+    two.run(ReportTargetReady(vm=vm, node="n2", generation=2, port=49152), node="n2")
+    two.run(CompleteMigration(vm=vm, node=NODE, generation=2))
+    two.run(ReportVm(vm=vm, node="n2", state="running", observed_generation=3), node="n2")
+    two.run(BeginMaintenance(node="n2"))
+    assert next_moves(two.reader, "n2") == (MoveVmAway(vm=vm, node="n2"),)

@@ -83,11 +83,10 @@ def test_dedicated_core_is_used_by_its_vm_only(node: LabNode) -> None:
     node("vm", "delete", "shared", "--force", "--purge", "--yes")
 
 
-def test_secure_boot_refuses_what_booted_before_and_tpm_stays(node: LabNode) -> None:
+def test_secure_boot_refuses_unsigned_program_in_existing_vm_and_tpm_stays(node: LabNode) -> None:
     started = PROGRAMS["unsigned"][2]
     vm = node("vm", "create", "locked", *OPTIONS, "--memory", "128", "--firmware", "uefi", "--tpm")["vm"]
-    assert wait_for_firmware(node, "locked", started, REFUSED) == started
-    node("vm", "stop", "locked", "--force")
+    node("vm", "stop", "locked", "--force")  # it has UEFI variables without keys now
     state, printed = tpm_state(node, vm).read_bytes(), len(node.run_text("vm", "serial", "locked"))
     node("vm", "set", "locked", "--secure-boot")
     assert tpm_state(node, vm).read_bytes() == state

@@ -109,7 +109,8 @@ def test_lab_host_leaves_nothing_behind() -> None:
         state, pids = host.state, host.pids()
         assert len(pids) >= 3
         host_namespaces = namespaces_of(pids)
-        assert len(host_namespaces - before) == 3  # mounts and network of the host, and the network behind its bridge
+        # Mounts and network of the host, and the network behind its bridge. A child of libvirtd can have a further one.
+        assert len(host_namespaces - before) >= 3
     assert not [pid for pid in pids if start_ticks(pid)]
     assert not state.exists()
     assert not (host_namespaces - before) & all_namespaces()

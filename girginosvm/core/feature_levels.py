@@ -22,7 +22,11 @@ from girginosvm.core.fields import field_metadata
 from girginosvm.core.messages import Message, message
 
 # What each level introduced. Append-only: a released level keeps its number and its meaning.
-LEVELS: Final = {1: "what release 0.1.0 began with", 2: "corrected outcomes of release 0.2.0"}
+LEVELS: Final = {
+    1: "what release 0.1.0 began with",
+    2: "corrected outcomes of release 0.2.0",
+    3: "commands and tables of release 0.3.0",
+}
 HIGHEST_SUPPORTED: Final = max(LEVELS)
 # A node that has not reported for this long, and does not vote, no longer keeps the level down.
 INACTIVE_AFTER_MS: Final = 24 * 3600 * 1000

@@ -14,7 +14,7 @@ from girginosvm import __version__
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.fingerprint import Fingerprint, fingerprint
-from tests.support.next_release import RELEASE
+from tests.support.next_release import LEVEL, RELEASE
 from tests.support.node_cluster import join, membership
 from tests.support.node_processes import Node
 from tests.support.ports import free_port
@@ -149,8 +149,11 @@ def set_domain(node: Node, **fields: Any) -> tuple[int, Any]:
 @pytest.mark.parametrize(
     ("compact_entries", "halt_reason"),
     [
-        (20_000, "the cluster has feature level 3, but this release supports only 2: upgrade this node"),
-        (50, "the leader's snapshot is from a newer release: the database has feature level 3"),
+        (
+            20_000,
+            f"the cluster has feature level {LEVEL}, but this release supports only {HIGHEST_SUPPORTED}: upgrade this node",
+        ),
+        (50, f"the leader's snapshot is from a newer release: the database has feature level {LEVEL}"),
     ],
     ids=["by-log", "by-snapshot"],
 )
@@ -168,8 +171,8 @@ def test_rolling_upgrade_with_returning_old_node(fleet: Fleet, compact_entries: 
     writer.wait_for_writes(fleet.nodes["n2"])
     fleet.upgrade("n3")
     first, _, third = nodes = list(fleet.nodes.values())
-    third.wait_for("/v1/membership", lambda answer: answer["level"] == 3)
-    third.wait_until(lambda: releases(first)["n3"] == (RELEASE, 3), "n3 to report the next release")
+    third.wait_for("/v1/membership", lambda answer: answer["level"] == LEVEL)
+    third.wait_until(lambda: releases(first)["n3"] == (RELEASE, LEVEL), "n3 to report the next release")
     writer.end()
     first.wait_until(lambda: have_equal_state(nodes), "all three to be equal")
     assert set(writer.acknowledged) <= token_names(third)
@@ -185,20 +188,20 @@ def _start_with_this_release(fleet: Fleet) -> None:
         node.wait_until(
             lambda node=node: set(releases(node).values()) == {(__version__, HIGHEST_SUPPORTED)}, "every node's release"
         )
-    assert membership(first)["level"] == 2
+    assert membership(first)["level"] == HIGHEST_SUPPORTED
 
 
 def _upgrade_second_node(fleet: Fleet) -> None:
     """n2 is upgraded while n1 is not: commands of the next release are refused."""
     first, second, _ = fleet.nodes.values()
     fleet.upgrade("n2")
-    second.wait_until(lambda: releases(second)["n2"] == (RELEASE, 3), "n2 to report the next release")
+    second.wait_until(lambda: releases(second)["n2"] == (RELEASE, LEVEL), "n2 to report the next release")
     cluster = first.wait_for("/v1/membership", lambda answer: "waits for" in answer["level_reason"])
-    assert cluster["level"] == 2
-    assert f"n1 (release {__version__} supports 2)" in cluster["level_reason"]
+    assert cluster["level"] == HIGHEST_SUPPORTED
+    assert f"n1 (release {__version__} supports {HIGHEST_SUPPORTED})" in cluster["level_reason"]
     status, problem = set_domain(second, domain="rack1", note="moved")
     assert (status, problem["code"]) == (409, "level-low")
-    assert "note requires feature level 3, but the cluster has level 2" in problem["detail"]
+    assert f"note requires feature level {LEVEL}, but the cluster has level {HIGHEST_SUPPORTED}" in problem["detail"]
     assert second.request("POST", "/v1/notes", {})[1]["code"] == "level-low"
     (check,) = [check for check in first.call("GET", "/v1/doctor")["checks"] if check["name"] == "releases"]
     assert (check["state"], "waits for" in check["says"]) == ("warn", True), check
@@ -210,15 +213,15 @@ def _upgrade_first_and_drain_stopped_node(fleet: Fleet) -> None:
     """n3 is stopped. The feature level is raised as soon as n3 has no vote any more."""
     first, second, _ = fleet.nodes.values()
     fleet.upgrade("n1")
-    first.wait_until(lambda: releases(first)["n1"] == (RELEASE, 3), "n1 to report the next release")
+    first.wait_until(lambda: releases(first)["n1"] == (RELEASE, LEVEL), "n1 to report the next release")
     cluster = first.wait_for("/v1/membership", lambda answer: "upgrade or drain it" in answer["level_reason"])
-    assert cluster["level"] == 2
+    assert cluster["level"] == HIGHEST_SUPPORTED
     first.call("POST", "/v1/membership/drain", {"node": "n3"})
     for node in (first, second):
-        upgraded = node.wait_for("/v1/membership", lambda answer: answer["level"] == 3)
-    # The first of the two events raised it to level 2.
+        upgraded = node.wait_for("/v1/membership", lambda answer: answer["level"] == LEVEL)
+    # The first of the two events raised it to the level of this release.
     _, event = first.call("GET", "/v1/events?filter=kind=cluster.level-raised&sort=at")["items"]
-    assert "all reachable and voting nodes support feature level 3" in event["text"]
+    assert f"all reachable and voting nodes support feature level {LEVEL}" in event["text"]
     assert "unreachable for long: n3" in event["text"]
     assert "too old to apply changes until they are upgraded: n3" in upgraded["level_reason"]
     status, answer = set_domain(second, domain="rack2", note="moved")
@@ -243,5 +246,5 @@ def _restart_old_node_which_halts(fleet: Fleet, halt_reason: str, writer: Writer
     state = state_fingerprint(third)
     writer.wait_for_writes(fleet.nodes["n1"])
     third.kill("raft")
-    third.wait_for("/v1/health", lambda answer: "feature level 3" in answer["halted"])
+    third.wait_for("/v1/health", lambda answer: f"feature level {LEVEL}" in answer["halted"])
     assert state_fingerprint(third) == state

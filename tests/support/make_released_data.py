@@ -33,6 +33,16 @@ RECORDED_PATHS = (
     "membership",
     "centers",
     "membership/tokens",
+    "plans",
+    "vpcs",
+    "reservations",
+    "security-groups",
+    "ha/vms",
+    "vms/db",
+    "vms/db/snapshots",
+    "vms/db/schedules",
+    "vms/web01/firewall",
+    "vms/web01/cloud-init",
 )
 OFFICE_NETWORK = {
     "name": "office",
@@ -60,6 +70,27 @@ def call_ok(node: Node, method: str, path: str, body: Any) -> Any:
     return answer
 
 
+def run_operation(node: Node, path: str, body: Any) -> None:
+    operation = call_ok(node, "POST", path, body)["operation"]
+    ended = node.wait_for(f"/v1/operations/{operation}", lambda answer: answer["state"] != "running")
+    assert ended["state"] == "done", ended
+
+
+def create_objects_of_level_2(node: Node) -> None:
+    call_ok(node, "POST", "plans", {"name": "small", "vcpu": 2, "memory_mb": 512, "disk_iops": 500})
+    call_ok(node, "POST", "vpcs", {"name": "private", "cidr": "10.7.0.0/24"})
+    call_ok(node, "POST", "networks/office/reserve", {"address": "10.9.0.200", "note": "yazıcı"})
+    call_ok(node, "POST", "security-groups", {"name": "admins", "rules": [{"protocol": "tcp", "ports": "22"}]})
+    call_ok(node, "POST", "vms/web01/firewall", {"groups": ["admins"], "default_in": "drop"})
+    call_ok(node, "POST", "vms/db/schedules", {"action": "snapshot", "cron": "0 3 29 2 *", "keep": 2})
+    run_operation(node, "vms/db/disks", {"size_gb": 1})
+    run_operation(node, "vms/db/nics", {"network": "private"})
+    run_operation(node, "vms/db/snapshots", {"name": "cold"})
+    run_operation(node, "vms/db/snapshots", {"name": "warm", "memory": True})
+    run_operation(node, "vms/mail/clone", {"name": "mail2"})
+    run_operation(node, "vms", {"name": "planned", "image": "tiny", "plan": "small"})
+
+
 def create_objects(node: Node) -> None:
     """Create an object of every kind."""
     node.ready()
@@ -79,6 +110,7 @@ def create_objects(node: Node) -> None:
     node.wait_for("/v1/vms", lambda vms: len(vms["items"]) == 4)
     call_ok(node, "POST", f"vms/{add_unmanaged_domain(node)}/adopt", {"name": "legacy"})
     node.wait_for("/v1/vms", lambda vms: len(vms["items"]) == 5)
+    create_objects_of_level_2(node)
     call_ok(node, "POST", "users", ADA)
     call_ok(node, "POST", "tokens", {"name": "billing", "role": "viewer"})
     call_ok(node, "POST", "center/promote", CENTER)

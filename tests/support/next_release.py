@@ -1,6 +1,6 @@
 """Runs a later release for upgrade tests: ``python -m tests.support.next_release raft|agent ...``.
 
-It is the present release with feature level 3, which adds
+It is the present release with one more feature level, which adds
 
 * a table of notes (a migration of the feature "node");
 * version 2 of the command ``SetDomain``, which has a new field and stores a note;
@@ -16,6 +16,7 @@ import msgspec
 
 import girginosvm
 from girginosvm.core.action import Command, Request, action
+from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.fields import field
 from girginosvm.core.registry import Feature, Migration, Registry
 from girginosvm.features import registry
@@ -23,8 +24,8 @@ from girginosvm.features.node import commands
 from girginosvm.state.tx import Tx
 from tests.support import short_absence_release
 
-RELEASE: Final = "0.3.0"
-LEVEL: Final = 3
+RELEASE: Final = "99.0.0"
+LEVEL: Final = HIGHEST_SUPPORTED + 1
 NOTE_TABLE: Final = "CREATE TABLE node_note (node TEXT PRIMARY KEY, note TEXT NOT NULL) STRICT, WITHOUT ROWID;\n"
 _original: Final = commands.SetFailureDomain.action
 

@@ -15,7 +15,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.clock import SystemRandomSource
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Unavailable
-from girginosvm.core.feature_levels import encode_for_level
+from girginosvm.core.feature_levels import HIGHEST_SUPPORTED, encode_for_level
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Migration, Registry
@@ -41,9 +41,9 @@ def registry_with_failing_migration() -> Registry:
     """The next release, with a migration that fails."""
     features = {feature.name: feature for feature in NEXT_REGISTRY.features}
     *before, last = features["node"].migrations
-    steps = (*before, Migration(last.number, "CREATE TABLE node (n)", level=3))
+    steps = (*before, Migration(last.number, "CREATE TABLE node (n)", level=NEXT_LEVEL))
     features["node"] = msgspec.structs.replace(features["node"], migrations=steps)
-    return Registry(features.values(), level=3)
+    return Registry(features.values(), level=NEXT_LEVEL)
 
 
 class SingleNodeCluster:
@@ -77,19 +77,21 @@ class SingleNodeCluster:
 async def test_single_node_upgrades_at_start(tmp_path: Path) -> None:
     cluster = SingleNodeCluster(tmp_path)
     first = await cluster.start_and_stop(REGISTRY)
-    assert (first.active_level, first.applied_index()) == (2, 3)  # migration, release report, level
+    assert (first.active_level, first.applied_index()) == (HIGHEST_SUPPORTED, 3)  # migration, release report, level
     assert (await cluster.start_and_stop(REGISTRY)).applied_index() == 3  # nothing to do
-    assert cluster.rows("SELECT release, level FROM node_release") == [{"release": __version__, "level": 2}]
+    assert cluster.rows("SELECT release, level FROM node_release") == [
+        {"release": __version__, "level": HIGHEST_SUPPORTED}
+    ]
     upgraded = await cluster.start_and_stop(NEXT_REGISTRY)
-    assert upgraded.active_level == 3
+    assert upgraded.active_level == NEXT_LEVEL
     assert cluster.rows("SELECT count(*) AS notes FROM node_note") == [{"notes": 0}]
-    assert cluster.rows("SELECT level FROM node_release") == [{"level": 3}]
+    assert cluster.rows("SELECT level FROM node_release") == [{"level": NEXT_LEVEL}]
     assert (await cluster.start_and_stop(NEXT_REGISTRY)).applied_index() == upgraded.applied_index()
 
 
 async def test_new_cluster_starts_at_the_level_of_its_release(tmp_path: Path) -> None:
     cluster = SingleNodeCluster(tmp_path)
-    assert (await cluster.start_and_stop(NEXT_REGISTRY)).active_level == 3
+    assert (await cluster.start_and_stop(NEXT_REGISTRY)).active_level == NEXT_LEVEL
     numbers = [
         row["number"] for row in cluster.rows("SELECT number FROM migration WHERE room = 'node' ORDER BY number")
     ]
@@ -101,9 +103,11 @@ async def test_new_cluster_starts_at_the_level_of_its_release(tmp_path: Path) ->
 async def test_failing_migration_keeps_the_level_and_the_node_starts(tmp_path: Path) -> None:
     cluster = SingleNodeCluster(tmp_path)
     await cluster.start_and_stop(REGISTRY)
-    assert (await cluster.start_and_stop(registry_with_failing_migration())).active_level == 2
-    assert cluster.rows("SELECT level FROM node_release") == [{"level": 3}]  # what the release supports
-    assert (await cluster.start_and_stop(NEXT_REGISTRY)).active_level == 3  # the next build has a working migration
+    assert (await cluster.start_and_stop(registry_with_failing_migration())).active_level == HIGHEST_SUPPORTED
+    assert cluster.rows("SELECT level FROM node_release") == [{"level": NEXT_LEVEL}]  # what the release supports
+    assert (
+        await cluster.start_and_stop(NEXT_REGISTRY)
+    ).active_level == NEXT_LEVEL  # the next build has a working migration
 
 
 class LeaderNode:
@@ -195,7 +199,7 @@ async def test_leader_raises_the_level_once_all_voters_support_it(leader: Leader
     assert await leader.check_after(after_ms=20_000) == []
     leader.report_peers(NEXT_LEVEL, "n3")
     assert await leader.check_after() == ["RaiseLevel"]
-    assert leader.state_machine.active_level == 3
+    assert leader.state_machine.active_level == NEXT_LEVEL
     assert await leader.check_after() == []
 
 

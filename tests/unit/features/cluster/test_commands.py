@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import Conflict, Forbidden, PreconditionFailed
+from girginosvm.core.feature_levels import HIGHEST_SUPPORTED as OLD
 from girginosvm.core.feature_levels import INACTIVE_AFTER_MS
 from girginosvm.core.logger import Logger
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
@@ -24,6 +25,7 @@ from girginosvm.state import sqlite
 from girginosvm.state.fingerprint import fingerprint
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.support.feature_engine import NODE, Engine
+from tests.support.next_release import LEVEL as NEW
 from tests.support.next_release import REGISTRY as NEXT_REGISTRY
 from tests.support.next_release import CountNotes, SetDomain
 from tests.support.node_records import add_node
@@ -34,18 +36,18 @@ TOKEN_HASH = "e" * 64
 
 @pytest.fixture
 def engine() -> Iterator[Engine]:
-    """The next release, in a cluster of one node that is still at level 2."""
-    engine = Engine(NEXT_REGISTRY, level=2)
+    """The next release, in a cluster of one node that is still at the level of this one."""
+    engine = Engine(NEXT_REGISTRY, level=OLD)
     engine.furnish()
-    engine.run(ReportRelease(node=NODE, release="0.3.0", level=3))
+    engine.run(ReportRelease(node=NODE, release="0.3.0", level=NEW))
     yield engine
     engine.close()
 
 
 def raise_level(engine: Engine, *, voters: tuple[str, ...] = (NODE,), reached: tuple[str, ...] = (NODE,)) -> Any:
-    """Propose level 3."""
-    steps = engine.machine.pending_migrations(3)
-    return engine.run(RaiseFeatureLevel(level=3, voters=voters, reached=reached, steps=steps))
+    """Propose the level of the next release."""
+    steps = engine.machine.pending_migrations(NEW)
+    return engine.run(RaiseFeatureLevel(level=NEW, voters=voters, reached=reached, steps=steps))
 
 
 def releases(engine: Engine) -> dict[str, tuple[str, int]]:
@@ -55,35 +57,38 @@ def releases(engine: Engine) -> dict[str, tuple[str, int]]:
 def test_release_is_shown_and_its_change_is_logged(engine: Engine) -> None:
     add_node(engine, "n2")
     nodes = {node.name: (node.release, node.level) for node in ListNodes(sort="name").fetch(engine.reader).items}
-    assert nodes == {"h1": ("0.3.0", 3), "n2": ("", 0)}
-    for release, level in (("0.2.0", 2), ("0.2.0", 2), ("0.3.0", 3)):
+    assert nodes == {"h1": ("0.3.0", NEW), "n2": ("", 0)}
+    for release, level in (("0.2.0", OLD), ("0.2.0", OLD), ("0.3.0", NEW)):
         engine.run(ReportRelease(node="n2", release=release, level=level), node="n2")
     assert ShowNode(node="n2").fetch(engine.reader).release == "0.3.0"
     (_, *texts) = [row["text"] for row in engine.rows("SELECT text FROM event WHERE kind = 'node.release'")]
-    assert texts == ["n2 runs release 0.3.0, which supports feature level 3; it was 0.2.0"]
+    assert texts == [f"n2 runs release 0.3.0, which supports feature level {NEW}; it was 0.2.0"]
 
 
 def test_level_is_raised_once_every_counted_node_supports_it(engine: Engine) -> None:
     add_node(engine, "n2")
-    engine.run(ReportRelease(node="n2", release="0.2.0", level=2), node="n2")
-    with pytest.raises(Conflict, match=r"feature level 3 waits for n2 \(release 0\.2\.0 supports 2\)") as held:
+    engine.run(ReportRelease(node="n2", release="0.2.0", level=OLD), node="n2")
+    with pytest.raises(Conflict, match=rf"feature level {NEW} waits for n2 \(release 0\.2\.0 supports {OLD}\)") as held:
         raise_level(engine)
     assert held.value.code == "level-held"
-    assert engine.reader.level == 2
-    engine.run(ReportRelease(node="n2", release="0.3.0", level=3), node="n2")
-    (step,) = engine.machine.pending_migrations(3)
-    assert raise_level(engine) == {"level": 3, "migrations": [str(step)]}
-    assert engine.reader.level == 3
-    with pytest.raises(PreconditionFailed, match="already has feature level 3") as passed:
+    assert engine.reader.level == OLD
+    engine.run(ReportRelease(node="n2", release="0.3.0", level=NEW), node="n2")
+    (step,) = engine.machine.pending_migrations(NEW)
+    assert raise_level(engine) == {"level": NEW, "migrations": [str(step)]}
+    assert engine.reader.level == NEW
+    with pytest.raises(PreconditionFailed, match=f"already has feature level {NEW}") as passed:
         raise_level(engine)
     assert passed.value.code == "level-passed"
     _, event = engine.rows("SELECT text FROM event WHERE kind = 'cluster.level-raised'")
-    assert event["text"] == "the cluster goes on to feature level 3: every node that counts supports feature level 3"
+    assert (
+        event["text"]
+        == f"the cluster goes on to feature level {NEW}: every node that counts supports feature level {NEW}"
+    )
 
 
 def test_level_ignores_inactive_node_unless_it_votes_or_is_reachable(engine: Engine) -> None:
     add_node(engine, "n2")
-    engine.run(ReportRelease(node="n2", release="0.2.0", level=2), node="n2")
+    engine.run(ReportRelease(node="n2", release="0.2.0", level=OLD), node="n2")
     engine.ahead_ms = INACTIVE_AFTER_MS + 1000
     with pytest.raises(Conflict, match="a voting node, unreachable for 24 h"):
         raise_level(engine, voters=(NODE, "n2"))
@@ -94,12 +99,12 @@ def test_level_ignores_inactive_node_unless_it_votes_or_is_reachable(engine: Eng
         raise_level(engine)
     engine.ahead_ms += INACTIVE_AFTER_MS
     raise_level(engine)
-    assert engine.reader.level == 3
+    assert engine.reader.level == NEW
 
 
 def test_commands_and_tables_change_with_the_level_also_in_a_replay(engine: Engine, tmp_path: Path) -> None:
     assert engine.run(SetDomain(node=NODE, domain="rack1")) == {"node": NODE, "domain": "rack1"}
-    with pytest.raises(Conflict, match="note requires feature level 3"):
+    with pytest.raises(Conflict, match=f"note requires feature level {NEW}"):
         engine.run(SetDomain(node=NODE, domain="rack1", note="moved"))
     raise_level(engine)
     assert engine.run(SetDomain(node=NODE, domain="rack1", note="moved"))["note"] == "moved"
@@ -115,7 +120,7 @@ def test_commands_and_tables_change_with_the_level_also_in_a_replay(engine: Engi
 
 def test_admitted_node_counts_by_its_release_and_an_outdated_one_is_refused(engine: Engine) -> None:
     engine.run(ReportMember(member=FIRST, name="m1", address="192.0.2.10:1995", api="192.0.2.10:1996"), node=FIRST)
-    engine.run(ReportRelease(node=FIRST, release="0.3.0", level=3), node=FIRST)
+    engine.run(ReportRelease(node=FIRST, release="0.3.0", level=NEW), node=FIRST)
     engine.run(RecordJoinToken(token_hash=TOKEN_HASH))
     engine.run(
         AdmitMember(
@@ -125,25 +130,25 @@ def test_admitted_node_counts_by_its_release_and_an_outdated_one_is_refused(engi
             address="192.0.2.11:1995",
             api="192.0.2.11:1996",
             release="0.2.0",
-            level=2,
+            level=OLD,
         )
     )
-    assert releases(engine) == {"h1": ("0.3.0", 3), "m1": ("0.3.0", 3), "m2": ("0.2.0", 2)}
+    assert releases(engine) == {"h1": ("0.3.0", NEW), "m1": ("0.3.0", NEW), "m2": ("0.2.0", OLD)}
     with pytest.raises(Conflict, match="waits for m2"):  # also before it has started
         raise_level(engine)
     engine.run(RemoveMember(member=SECOND))
     assert "m2" not in releases(engine)
     with pytest.raises(Forbidden, match="was removed"):  # a report that arrives late
-        engine.run(ReportRelease(node=SECOND, release="0.2.0", level=2), node=SECOND)
+        engine.run(ReportRelease(node=SECOND, release="0.2.0", level=OLD), node=SECOND)
     raise_level(engine)
 
     def conflicts(release: str, level: int) -> tuple[str, ...]:
         return find_conflicts(engine.reader, "m3", "192.0.2.12:1995", NodeInventory(), release=release, level=level)
 
-    assert conflicts("0.2.0", 2) == (
+    assert conflicts("0.2.0", OLD) == (
         (
-            "release 0.2.0 of node m3 is too old: it supports feature level 2, and the "
-            "cluster uses 3; upgrade the node first"
+            f"release 0.2.0 of node m3 is too old: it supports feature level {OLD}, and the "
+            f"cluster uses {NEW}; upgrade the node first"
         ),
     )
-    assert conflicts("0.4.0", 4) == ()
+    assert conflicts("0.4.0", NEW + 1) == ()

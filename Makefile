@@ -91,7 +91,7 @@ bench: setup ## the figures, beside what they are compared with; ONLY=start,exe,
 	@ONLY=$(ONLY) $(PY) -m tests.benchmarks
 
 rpm: exe ## the package for AlmaLinux 10, in dist
-	@PY=$(PY) nice -n 10 packaging/build.sh
+	@PY=$(PY) nice -n 10 packaging/rpm/build.sh
 
 bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FILE DEPS=DIR, see docs/install.md
 	@KEY=$(KEY) DEPS=$(DEPS) packaging/bundle.sh

@@ -1,6 +1,6 @@
 """SELinux types of the directories and sockets that libvirt and QEMU use. With the wrong type, VMs do not start.
 
-The package's policy module (packaging/girginosvm.cil) gives the fixed directories their types. Storage pools can be
+The package's policy module (packaging/rpm/girginosvm.cil) gives the fixed directories their types. Storage pools can be
 anywhere, so a pool gets its type when it is created.
 """
 

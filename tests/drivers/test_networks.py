@@ -224,7 +224,7 @@ def test_network_that_would_not_work_on_the_host_is_refused(new_lab, command, re
 PRIVATE_DIRECTORIES = """
 mount --make-rprivate /
 for directory in /run /etc/firewalld /var/log; do mount -t tmpfs tmpfs $directory; done
-cp -r "$1"/packaging/firewalld/* /etc/firewalld
+cp -r "$1"/packaging/rpm/firewalld/* /etc/firewalld
 mkdir /run/dbus
 """
 

@@ -31,7 +31,7 @@ MAX_EXPOSURE = {
 def build_package(tree: Path, folder: Path, release: int) -> Path:
     """Package the compiled program, as ``make rpm`` does."""
     environment = {**os.environ, "PY": sys.executable, "RELEASE": str(release), "COMPRESSION": "1"}
-    command = [REPO / "packaging/build.sh", tree, folder]
+    command = [REPO / "packaging/rpm/build.sh", tree, folder]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return Path(done.stdout.splitlines()[-1])

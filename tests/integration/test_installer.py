@@ -132,7 +132,7 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
 
 
 def test_scripts_pass_shellcheck() -> None:
-    scripts = sorted((REPO / "packaging").glob("*.sh"))
+    scripts = sorted((REPO / "packaging").rglob("*.sh"))
     assert scripts
     assert installable.run("shellcheck", "--severity=warning", *scripts) == ""
 

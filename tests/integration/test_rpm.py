@@ -54,7 +54,7 @@ def build(folder: Path, release: int) -> Path:
     program = tree / "girginosvm.bin"
     program.write_text(f"#!/bin/sh\necho {release}\n")
     program.chmod(0o700)
-    script = REPO / "packaging/build.sh"
+    script = REPO / "packaging/rpm/build.sh"
     return Path(
         run(
             script, tree, folder / "rpm", RELEASE=str(release), COMPRESSION="1", XDG_CACHE_HOME=str(folder)
@@ -159,7 +159,7 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
 
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     units = []
-    for source in sorted((REPO / "packaging").glob("*.service")):
+    for source in sorted((REPO / "packaging/rpm").glob("*.service")):
         text = re.sub("^Documentation=.*\n", "", source.read_text(), flags=re.MULTILINE)  # the page is not installed
         units.append(tmp_path / source.name)
         units[-1].write_text(text.replace("/usr/bin/girginosvm", "/bin/true"))

@@ -68,7 +68,7 @@ def build_package(folder: Path, release: int = 1) -> Path:
     tree.mkdir(parents=True)
     (tree / "girginosvm.bin").write_text(PROGRAM)
     (tree / "girginosvm.bin").chmod(0o755)
-    script = REPO / "packaging/build.sh"
+    script = REPO / "packaging/rpm/build.sh"
     # Without a compiler's environment in the cache, the licences are those of the tests' packages.
     settings = {"RELEASE": str(release), "COMPRESSION": "1", "XDG_CACHE_HOME": str(folder), "PY": sys.executable}
     return Path(run(script, tree, folder / "rpm", **settings).splitlines()[-1])

@@ -12,7 +12,7 @@ import pytest
 from girginosvm.hypervisor import selinux
 from girginosvm.hypervisor.storage import pool_directory
 
-POLICY_MODULE = Path(__file__).parents[3] / "packaging/girginosvm.cil"
+POLICY_MODULE = Path(__file__).parents[3] / "packaging/rpm/girginosvm.cil"
 CONTEXT = "system_u:object_r:default_t:s0"
 
 

@@ -105,9 +105,7 @@ async def test_failing_migration_keeps_the_level_and_the_node_starts(tmp_path: P
     await cluster.start_and_stop(REGISTRY)
     assert (await cluster.start_and_stop(registry_with_failing_migration())).active_level == HIGHEST_SUPPORTED
     assert cluster.rows("SELECT level FROM node_release") == [{"level": NEXT_LEVEL}]  # what the release supports
-    assert (
-        await cluster.start_and_stop(NEXT_REGISTRY)
-    ).active_level == NEXT_LEVEL  # the next build has a working migration
+    assert (await cluster.start_and_stop(NEXT_REGISTRY)).active_level == NEXT_LEVEL  # a corrected build
 
 
 class LeaderNode:

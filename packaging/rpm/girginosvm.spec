@@ -1,4 +1,4 @@
-# Packages the compiled program; packaging/build.sh passes the definitions gvm_*.
+# Packages the compiled program; packaging/rpm/build.sh passes the definitions gvm_*.
 # It needs no macro that rpm of Debian 12 lacks, so the scriptlets of systemd are written out.
 
 %global program /usr/libexec/girginosvm

@@ -4,7 +4,7 @@
 #   build.sh [TREE [OUTPUT]]     from dist/girginosvm.dist to dist
 #   PY=PYTHON  interpreter with the packages of the program     RELEASE=N  of the package     COMPRESSION=N  of zstd
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 tree=$(realpath "${1:-dist/girginosvm.dist}")
 output=$(realpath -m "${2:-dist}")
 PY=${PY:-.venv/bin/python}
@@ -18,16 +18,16 @@ trap 'rm -rf "$work"' EXIT
 # The packages that were compiled in are those of the compiler's environment (build/compile.sh).
 packages=$(ls -dt "${XDG_CACHE_HOME:-$HOME/.cache}"/girginosvm/exe-env*/lib/python3*/site-packages 2>/dev/null | head -1) || true
 [ -n "$packages" ] || packages=$("$PY" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
-"$PY" packaging/make_files.py "$work/made" "$tree" "$packages"
+"$PY" packaging/rpm/make_files.py "$work/made" "$tree" "$packages"
 
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' pyproject.toml)
 name=girginosvm-$version-${RELEASE:-1}.el10.x86_64.rpm
 bundled=$(find "$tree" -name '*.so*' -printf '%f\n' | LC_ALL=C sort -u | sed 's/[.+]/[&]/g' | paste -sd'|')
 rpmbuild -bb --quiet --nodeps --target x86_64-linux \
     --define "_topdir $work" --define "_rpmdir $work" --define "_rpmfilename girginosvm.rpm" \
-    --define "gvm_version $version" --define "gvm_release ${RELEASE:-1}" --define "gvm_tree $tree" --define "gvm_files $PWD/packaging" \
+    --define "gvm_version $version" --define "gvm_release ${RELEASE:-1}" --define "gvm_tree $tree" --define "gvm_files $PWD/packaging/rpm" \
     --define "gvm_made $work/made" --define "gvm_bundled ${bundled:-none}" --define "gvm_compression ${COMPRESSION:-19}" \
-    packaging/girginosvm.spec
+    packaging/rpm/girginosvm.spec
 mkdir -p "$output"
 mv "$work/girginosvm.rpm" "$output/$name"
 echo "$output/$name"

@@ -151,7 +151,8 @@ def set_domain(node: Node, **fields: Any) -> tuple[int, Any]:
     [
         (
             20_000,
-            f"the cluster has feature level {LEVEL}, but this release supports only {HIGHEST_SUPPORTED}: upgrade this node",
+            f"the cluster has feature level {LEVEL}, "
+            f"but this release supports only {HIGHEST_SUPPORTED}: upgrade this node",
         ),
         (50, f"the leader's snapshot is from a newer release: the database has feature level {LEVEL}"),
     ],

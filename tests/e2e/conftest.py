@@ -3,12 +3,12 @@
 import faulthandler
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support.lab import machine
 from tests.support.lab.debian import debian_image
 from tests.support.lab.guest_image import tiny_image
 from tests.support.lab.lab_host import LabHost
@@ -39,9 +39,13 @@ def compiled_build(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory of the compiled program. Compiling it can take longer than the limit for a test that hangs."""
     faulthandler.cancel_dump_traceback_later()
     folder = tmp_path_factory.mktemp("build")
-    environment = {**os.environ, "PY": sys.executable, "OUT": str(folder)}
+    environment = {**os.environ, "PY": machine.PYTHON, "OUT": str(folder)}
     done = subprocess.run(
-        ["nice", REPO / "build/compile.sh"], env=environment, capture_output=True, text=True, check=False
+        machine.on_machine("nice", REPO / "build/compile.sh"),
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return folder / "girginosvm.dist"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ from typing import Any
 from girginosvm.core.action import Command
 from girginosvm.core.clock import Clock, LogClock
 from girginosvm.core.logger import Logger
+from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.core.peers import NoPeers, Peers
 from girginosvm.core.pool_paths import path_on_host
 from girginosvm.core.settings import Settings
@@ -44,6 +46,7 @@ class NodeContext:
         peers: Peers | None = None,
         log_clock: LogClock | None = None,
         check_ownership: Callable[[bool], Awaitable[str]] = _no_doubt,
+        reconciler_errors: Callable[[], list[str]] = list,
     ) -> None:
         self.node = node
         self.node_name = node_name
@@ -68,6 +71,11 @@ class NodeContext:
         # Returns why the VMs of this node may no longer belong to it, or an empty text. Called before a VM starts, with
         # whether its guest ran here a moment ago.
         self.check_ownership = check_ownership
+        # Returns the current errors of all reconcilers, each after the name of its feature.
+        self.reconciler_errors = reconciler_errors
+        # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
+        self.selftest_lock = asyncio.Lock()
+        self.selftest_filters: tuple[InterfaceFilter, ...] = ()
 
     def image_path(self, name: str) -> Path:
         """The path of a file in the image directory."""

@@ -168,6 +168,7 @@ def _build_context(
         peers=peers,
         log_clock=base.log_clock,
         check_ownership=ownership.block_reason,
+        reconciler_errors=base.controllers.current_errors,
     )
 
 

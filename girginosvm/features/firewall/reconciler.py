@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.network_types import FirewallSpec, InterfaceFilter
+from girginosvm.core.selftest_names import SELFTEST_VM
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls
@@ -113,7 +114,7 @@ class FirewallReconciler:
                 vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms
             }
             self._adopts_until_ms |= {row["vm"]: now_ms + ADOPTION_MS for row in arriving}
-        filters = {}
+        filters = dict.fromkeys(self._context.selftest_filters, SELFTEST_VM)
         for nic in nics:
             row, firewall = firewalls.get(nic["vm"], service.NO_FIREWALL), None
             if (policy := service.policy_at(row, now_ms)) != OPEN:

@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.network_types import BridgeSpec, HostNetworkUsage, ObservedBridge
 from girginosvm.core.networks import bridge_conflict
+from girginosvm.core.selftest_names import SELFTEST_BRIDGE
 
 
 class EnsureBridge(msgspec.Struct, frozen=True):
@@ -38,7 +39,7 @@ def find_conflicts(
 
 def _unused_bridges(desired: tuple[BridgeSpec, ...], observed: tuple[ObservedBridge, ...]) -> list[RemoveBridge]:
     """The steps that remove bridges without a network. Of the host's own bridges only changed ones need a step."""
-    names = {spec.name for spec in desired}
+    names = {SELFTEST_BRIDGE, *(spec.name for spec in desired)}
     return [
         RemoveBridge(bridge.name, "no network uses it")
         for bridge in observed

@@ -18,6 +18,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
+from girginosvm.core.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
@@ -147,6 +148,8 @@ class LibvirtDomains:
 def _observe(connection: Any, ended_by_host: Collection[str] = ()) -> tuple[ObservedDomain, ...]:
     domains = []
     for domain in connection.listAllDomains(0):
+        if domain.UUIDString() == SELFTEST_VM:  # must not be reported to the cluster as an unmanaged VM
+            continue
         try:
             domains.append(_to_observed_domain(domain, ended_by_host))
         except libvirt.libvirtError as error:

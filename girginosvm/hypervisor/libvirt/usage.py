@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import libvirt
 
+from girginosvm.core.selftest_names import SELFTEST_VM
 from girginosvm.core.vm_types import Counters
 from girginosvm.hypervisor.host_counters import read_host_counters
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -36,6 +37,7 @@ def _read(connection: Any) -> dict[str, Counters]:
     return {"": read_host_counters()} | {
         domain.UUIDString(): _counters(values)
         for domain, values in connection.getAllDomainStats(_GROUPS, _FLAGS)
+        if domain.UUIDString() != SELFTEST_VM
         if "block.0.rd.bytes" in values or not values.get("block.count")
     }
 

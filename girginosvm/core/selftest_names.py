@@ -1,0 +1,10 @@
+"""What identifies the VM of ``girginosvm selftest --host`` on a host.
+
+The cluster never learns of this VM: drivers do not list it, and reconcilers leave its bridge alone. The names are
+fixed, so that each test finds what a killed one has left.
+"""
+
+from typing import Final
+
+SELFTEST_VM: Final = "5e1f7e57-0000-4000-8000-000000000000"
+SELFTEST_BRIDGE: Final = "br-gvmselftest"

@@ -13,8 +13,8 @@ import struct
 from pathlib import Path
 
 from tests.support.lab import guest_image
+from tests.support.lab.debian_packages import DEBIAN_12, MIRROR
 
-MIRROR = "http://deb.debian.org/debian"
 PACKAGES = (
     *("systemd-sysv", "udev", "kmod", "dbus", "cloud-init", "cloud-guest-utils", "netplan.io", "systemd-resolved"),
     *("openssh-server", "sudo", "qemu-guest-agent"),
@@ -68,7 +68,7 @@ def _install_debian(work: Path) -> Path:
     include = f"--include={','.join(PACKAGES)}"
     environment = ("env", "DPKG_FORCE=unsafe-io")  # without it, dpkg(1) waits for the disk half of the time
     guest_image.run(
-        *unshare, *environment, "debootstrap", "--variant=minbase", include, "bookworm", root, MIRROR, cwd=work
+        *unshare, *environment, "debootstrap", "--variant=minbase", include, DEBIAN_12, root, MIRROR, cwd=work
     )
     return root
 

@@ -6,7 +6,7 @@ import struct
 from functools import partial
 from pathlib import Path
 
-from tests.support.lab import debian, guest_image
+from tests.support.lab import debian, debian_packages, guest_image
 
 # The package, the program in it, and what the program prints when it runs.
 PROGRAMS = {
@@ -22,9 +22,7 @@ def efi_disk(kind: str) -> Path:
 
 def _build(kind: str, work: Path) -> Path:
     package, program, _ = PROGRAMS[kind]
-    guest_image.run("apt-get", "-qq", "-o", "APT::Sandbox::User=root", "download", "mtools", package, cwd=work)
-    for file in work.glob("*.deb"):
-        guest_image.run("dpkg-deb", "-x", file, file.name.split("_")[0], cwd=work)
+    debian_packages.unpack(work, debian_packages.DEBIAN_12, ("mtools", package))
     esp = debian._build_esp(work, work / package / program).read_bytes()
     partition = struct.pack("<B3sB3sII", 0, b"", 0xEF, b"", 2048, len(esp) // 512)
     mbr = (bytes(446) + partition).ljust(510, b"\0") + b"\x55\xaa"

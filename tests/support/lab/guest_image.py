@@ -10,13 +10,14 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
-import re
 import shutil
 import struct
 import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
+
+from tests.support.lab import debian_packages
 
 # Outside the checkout, so that a new clone need not build the images again.
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "girginosvm"
@@ -98,15 +99,9 @@ def _build_tiny_image(work: Path) -> Path:
 
 
 def download_packages(work: Path, packages: tuple[str, ...]) -> str:
-    """Unpack a kernel and ``packages``, each into a folder of its name. Returns the name of the kernel package."""
-    dependencies = run("apt-cache", "depends", "linux-image-cloud-amd64", cwd=work)
-    kernel = re.search(r"Depends: (linux-image-\d\S+)", dependencies)
-    if kernel is None:
-        raise RuntimeError("apt knows no cloud kernel: run apt-get update")
-    run("apt-get", "-qq", "-o", "APT::Sandbox::User=root", "download", kernel[1], *packages, cwd=work)
-    for package in work.glob("*.deb"):
-        run("dpkg-deb", "-x", package, package.name.split("_")[0], cwd=work)
-    return kernel[1]
+    """Unpack the kernel and ``packages`` of Debian 12, each into a folder of its name. Returns that of the kernel."""
+    debian_packages.unpack(work, debian_packages.DEBIAN_12, packages)
+    return debian_packages.unpack_kernel(work, debian_packages.DEBIAN_12)
 
 
 def _build_initramfs(work: Path, kernel: str) -> bytes:

@@ -33,9 +33,13 @@ SHARE_ROOT = """
 mount --make-rprivate /
 mount --rbind / "$1"
 mount -o remount,bind,ro "$1"
-exec "$2" --socket-path="$3" -o source="$1" -o cache=always -o log_level=err
+if [ -x /usr/libexec/virtiofsd ]; then
+    # An overlay does not look into announced mounts, and the checkout can be one.
+    exec /usr/libexec/virtiofsd --socket-path="$2" --shared-dir="$1" --cache=always --log-level=error \\
+        --no-announce-submounts --inode-file-handles=never
+fi
+exec /usr/lib/qemu/virtiofsd --socket-path="$2" -o source="$1" -o cache=always -o log_level=err # of QEMU 7
 """
-VIRTIOFSD = ("/usr/lib/qemu/virtiofsd", "/usr/libexec/virtiofsd")
 
 
 class KernelHost(Startable):
@@ -65,9 +69,8 @@ class KernelHost(Startable):
         for name in ("files.sock", "agent.sock"):
             (self.state / name).unlink(missing_ok=True)
         (self.state / "files").mkdir(exist_ok=True)
-        virtiofsd = next(path for path in VIRTIOFSD if os.access(path, os.X_OK))
         share = ("unshare", "--mount", "sh", "-euc", SHARE_ROOT, "sh")
-        self._spawn(*share, str(self.state / "files"), virtiofsd, str(self.state / "files.sock"))
+        self._spawn(*share, str(self.state / "files"), str(self.state / "files.sock"))
         self._wait_for_socket("files.sock")
         self._spawn("qemu-system-x86_64", *self._qemu_options(kernel))
         self._wait_for_socket("agent.sock")

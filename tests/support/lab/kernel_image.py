@@ -1,6 +1,6 @@
-"""Prepares Debian's kernel for the hosts of ``kernel_host.py``: its modules, and an initramfs that loads a few of them.
+"""Prepares the kernel of Debian 13 for ``kernel_host.py``: its modules, and an initramfs that loads a few of them.
 
-This machine's own kernel may lack DRBD and device mapper. The packages are downloaded and unpacked, not installed.
+It is Linux 6.12, as in AlmaLinux 10. This machine's own kernel may lack DRBD and device mapper.
 Debian has DRBD 8.4. ``DRBDLAB_MODULES`` names a directory with modules of DRBD 9 for this kernel, which replace it.
 """
 
@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.support.lab import guest_image
+from tests.support.lab import debian_packages, guest_image
 
 INIT = Path(__file__).with_name("kernel_initramfs.sh")
 # What the root directory, the network and the agent need. The host itself loads others with modprobe(8).
@@ -53,9 +53,13 @@ def _other_modules() -> list[Path]:
 
 
 def _prepare(work: Path) -> Path:
-    package = guest_image.download_packages(work, ("busybox-static",))
+    debian_packages.unpack(work, debian_packages.DEBIAN_13, ("busybox-static",))
+    package = debian_packages.unpack_kernel(work, debian_packages.DEBIAN_13)
     version = package.removeprefix("linux-image-")
-    modules = work / package / "lib/modules" / version
+    modules = work / package / "usr/lib/modules" / version
+    # An emulated processor would take long to decompress them.
+    guest_image.run("find", modules, "-name", "*.ko.xz", "-exec", "xz", "--decompress", "{}", "+", cwd=work)
+    (work / package / "lib").symlink_to("usr/lib")  # for depmod
     (modules / "updates").mkdir()
     for file in _other_modules():
         shutil.copy(file, modules / "updates")
@@ -63,7 +67,7 @@ def _prepare(work: Path) -> Path:
     tree = work / "initramfs"
     for name in ("bin", "mod", "dev", "host", "system", "root"):
         (tree / name).mkdir(parents=True)
-    shutil.copy(work / "busybox-static/bin/busybox", tree / "bin")
+    shutil.copy(work / "busybox-static/usr/bin/busybox", tree / "bin")
     shutil.copy(INIT, tree / "init")
     (tree / "init").chmod(0o755)
     for number, file in enumerate(_in_load_order(modules)):
@@ -80,4 +84,5 @@ def _in_load_order(directory: Path) -> list[Path]:
     """The files of ``MODULES`` and of the modules that they need, each after those that it needs."""
     lines = [line.partition(":") for line in (directory / "modules.dep").read_text().splitlines()]
     needed = {Path(file).stem.replace("-", "_"): [*reversed(others.split()), file] for file, _, others in lines}
+    needed |= {Path(file).stem: [] for file in (directory / "modules.builtin").read_text().split()}
     return [directory / file for file in dict.fromkeys(file for name in MODULES for file in needed[name])]

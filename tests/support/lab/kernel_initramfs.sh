@@ -32,6 +32,7 @@ mount -o bind "/host$lab_modules" /root/usr/lib/modules
 echo "$lab_name" >/root/proc/sys/kernel/hostname
 echo "127.0.0.1 localhost $lab_name" >/root/etc/hosts
 printf 'activation {\n udev_sync = 0\n udev_rules = 0\n}\n' >/root/etc/lvm/lvmlocal.conf
+echo 1 >/root/proc/sys/net/ipv4/conf/all/rp_filter # as on AlmaLinux
 ip link set lo up
 ip addr add "10.77.0.$lab_number/24" dev eth0
 ip link set eth0 up

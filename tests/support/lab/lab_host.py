@@ -3,7 +3,8 @@
 ``with LabHost() as host`` boots it in about a second. The end of the block, an exception, and the death of the test
 process (also by SIGKILL) end all its processes. No process, namespace, mount or file remains.
 
-A second network namespace behind the bridge stands for the outside, from which tests reach the VMs.
+A second network namespace behind the bridge stands for the outside, from which tests reach the VMs. In the target
+system, a host also runs firewalld and NetworkManager (``host_services.sh``), and needs a few seconds to boot.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import tempfile
 import uuid
 from pathlib import Path
 
-from tests.support.lab import kvm
+from tests.support.lab import kvm, machine
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, Namespaces, Startable, run_command, wait_until
 
@@ -73,7 +74,8 @@ class LabHost(Startable):
         self._create_files()
         kinds = ("net", "mount", "uts", "ipc", "propagation=private")
         connection, acceleration = "wired" if self.switch else "alone", "kvm" if kvm.is_usable() else "emulation"
-        self._namespaces.start(kinds, "host", str(self.state), self.name, connection, acceleration)
+        system = "target" if machine.IN_TARGET_SYSTEM else "machine"
+        self._namespaces.start(kinds, "host", str(self.state), self.name, connection, acceleration, system)
         wait_until(self._libvirtd_answers, 60, f"libvirtd of {self.name}")
         if self.switch:
             self.switch.connect_host(self.name, self._namespaces.pid)

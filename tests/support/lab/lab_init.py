@@ -109,7 +109,7 @@ def reap_children(*, watch_owner: bool) -> None:
                 pass
 
 
-def start_host(state: Path, name: str, *, on_switch: bool, use_kvm: bool) -> None:
+def start_host(state: Path, name: str, *, on_switch: bool, use_kvm: bool, with_services: bool) -> None:
     """Set up a host. On a switch, the switch connects its bridge to the outside."""
     socket.sethostname(name)
     mount_private_directories(state, use_kvm=use_kvm)
@@ -117,6 +117,8 @@ def start_host(state: Path, name: str, *, on_switch: bool, use_kvm: bool) -> Non
     create_bridge(BRIDGE)
     if not on_switch:
         (state / "outside.pid").write_text(f"{create_outside_namespace()}\n")
+    if with_services:
+        run(str(Path(__file__).with_name("host_services.sh")))
     run("virtlogd", "--daemon", "--pid-file", "/run/virtlogd.pid")
     run("libvirtd", "--daemon", "--pid-file", "/run/libvirtd.pid")
 
@@ -138,8 +140,14 @@ def main() -> int:
     kind, state, options, end_mode = sys.argv[1], Path(sys.argv[2]), sys.argv[3:-1], sys.argv[-1]
     os.umask(0o022)
     if kind == "host":
-        name, connection, acceleration = options
-        start_host(state, name, on_switch=connection == "wired", use_kvm=acceleration == "kvm")
+        name, connection, acceleration, system = options
+        start_host(
+            state,
+            name,
+            on_switch=connection == "wired",
+            use_kvm=acceleration == "kvm",
+            with_services=system == "target",
+        )
     else:
         start_switch(state)
     reap_children(watch_owner=end_mode == "watch")

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,10 +10,10 @@ import pytest
 
 from tests.support.lab import image_mirror
 from tests.support.lab.almalinux_host import AlmaLinuxHost, build_requirements
+from tests.support.lab.installable import package_tree
 from tests.support.lab.lab_node import NETWORK_OPTIONS
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import run_command, wait_until
-from tests.support.node_processes import REPO
 
 pytestmark = pytest.mark.build
 
@@ -26,15 +23,6 @@ MAX_EXPOSURE = {
     "girginosvm-guard": 2.6,
     "girginosvm": 3.9,  # 0.2 of it for the raw sockets that announce addresses
 }  # of systemd-analyze security, from 0 to 10
-
-
-def build_package(tree: Path, folder: Path, release: int) -> Path:
-    """Package the compiled program, as ``make rpm`` does."""
-    environment = {**os.environ, "PY": sys.executable, "RELEASE": str(release), "COMPRESSION": "1"}
-    command = [REPO / "packaging/rpm/build.sh", tree, folder]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return Path(done.stdout.splitlines()[-1])
 
 
 @pytest.fixture
@@ -53,6 +41,7 @@ def install_and_start(host: AlmaLinuxHost, packages: tuple[Path, ...], image: Pa
     """Do what docs/install.md says, with an image mirror in a directory of the host."""
     host.install(*packages)
     assert host.main_process("girginosvm") == 0  # the administrator starts it
+    host.open_ports()
     key = image_mirror.create_mirror(host.files / "srv/images", {"tiny": image})
     (host.files / "etc/girginosvm/girginosvm.toml").write_text(
         f'address = "{host.address}"\nimage_mirror = "/srv/images"\nimage_trust_key = "/srv/images/{key.name}"\n'
@@ -88,7 +77,7 @@ def test_installed_product_runs_vm_through_upgrade_and_removal(
     compiled_build: Path, tiny: Path, tmp_path: Path, switch: Switch, hosts: tuple[AlmaLinuxHost, AlmaLinuxHost]
 ) -> None:
     center, node = hosts
-    package, upgrade = (build_package(compiled_build, tmp_path, release) for release in (1, 2))
+    package, upgrade = (package_tree(compiled_build, tmp_path, release) for release in (1, 2))
     requirements = build_requirements(tmp_path / "requirements", package)
     for host in hosts:
         install_and_start(host, (*requirements, package), tiny)

@@ -6,7 +6,6 @@ call are scripts that record their arguments. So systemd, SELinux and firewalld 
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import subprocess
@@ -15,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm import __version__
+from tests.support.lab.installable import RPM, build_distribution, package_tree, run
 from tests.support.node_processes import REPO
 
 pytestmark = pytest.mark.host
@@ -27,24 +27,6 @@ RECORDED_PROGRAMS = (
     "usr/lib/systemd/systemd-update-helper",
 )
 UNITS = "girginosvm-guard.service girginosvm-raft.service girginosvm.service"
-DISTRIBUTION_SPEC = """
-Name: distribution
-Version: 1
-Release: 1
-Summary: Stands for the packages of AlmaLinux
-License: none
-BuildArch: noarch
-{provides}
-%description
-%files
-"""
-
-
-def run(*command: str | Path, **environment: str) -> str:
-    """Return the output of a program that has to succeed."""
-    result = subprocess.run(command, env=os.environ | environment, capture_output=True, text=True, check=False)
-    assert result.returncode == 0, result.stdout + result.stderr
-    return result.stdout
 
 
 def build(folder: Path, release: int) -> Path:
@@ -54,12 +36,7 @@ def build(folder: Path, release: int) -> Path:
     program = tree / "girginosvm.bin"
     program.write_text(f"#!/bin/sh\necho {release}\n")
     program.chmod(0o700)
-    script = REPO / "packaging/rpm/build.sh"
-    return Path(
-        run(
-            script, tree, folder / "rpm", RELEASE=str(release), COMPRESSION="1", XDG_CACHE_HOME=str(folder)
-        ).splitlines()[-1]
-    )
+    return package_tree(tree, folder / "rpm", release, XDG_CACHE_HOME=str(folder))
 
 
 class Host:
@@ -79,8 +56,8 @@ class Host:
             (root / name).chmod(0o755)
 
     def rpm(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        """Run rpm on this host. Debian's rpm installs nothing without --force-debian."""
-        command = ("rpm", "--root", self.root, "--force-debian", *arguments)
+        """Run rpm on this host."""
+        command = (*RPM, "--root", self.root, *arguments)
         return subprocess.run(command, capture_output=True, text=True, check=False)
 
     def install(self, package: Path) -> None:
@@ -95,18 +72,6 @@ class Host:
         return calls
 
 
-def install_distribution(host: Host, package: Path, folder: Path) -> None:
-    """Install an empty package that provides everything that ours requires."""
-    required = run("rpm", "-qp", "--requires", package).splitlines()
-    provides = sorted({line for line in required if not line.startswith(("rpmlib(", "config("))})
-    folder.mkdir()
-    spec = folder / "distribution.spec"
-    spec.write_text(DISTRIBUTION_SPEC.format(provides="\n".join(f"Provides: {name}" for name in provides)))
-    run("rpmbuild", "-bb", "--quiet", "--define", f"_topdir {folder}", spec)
-    (built,) = folder.glob("RPMS/noarch/*.rpm")
-    host.install(built)
-
-
 def test_same_input_gives_same_package(tmp_path: Path) -> None:
     packages = [build(tmp_path / name, 1) for name in ("first", "second")]
     assert packages[0].name == f"girginosvm-{__version__}-1.el10.x86_64.rpm"
@@ -117,7 +82,7 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
     host = Host(tmp_path / "host")
     first, second, third = (build(tmp_path, release) for release in (1, 2, 3))
     assert "libvirt-daemon-driver-qemu is needed" in host.rpm("-U", first).stderr
-    install_distribution(host, first, tmp_path / "distribution")
+    host.install(build_distribution(tmp_path / "distribution", first))
 
     host.install(first)
     assert host.take_calls() == [

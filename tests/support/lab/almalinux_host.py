@@ -1,8 +1,8 @@
 """A host with systemd on which the RPM is installed and used as on AlmaLinux 10.
 
 In addition to what ``installable`` prepares, QEMU runs as the user ``qemu``, libvirt's socket has AlmaLinux's name, and
-an RPM ``services`` enables, disables and restarts services as systemd's package does there. systemd, libvirt and QEMU
-are those of Debian.
+an RPM ``services`` enables, disables and restarts services as systemd's package does there. As on a new AlmaLinux,
+firewalld and NetworkManager run, ``rp_filter`` is strict, and ``libvirt-guests`` is off. The programs are Debian's.
 """
 
 from __future__ import annotations
@@ -25,6 +25,26 @@ for unit in libvirtd.socket virtlogd.socket; do
 done
 ln -s /lib/systemd/system/libvirtd.socket etc/systemd/system/virtqemud.socket
 echo 'disable *' >etc/systemd/system-preset/99-default.preset
+systemctl --quiet --root=. enable firewalld NetworkManager remote-fs.target
+# Only the settings of the host's own network: the others are those of this machine.
+rm etc/systemd/system/systemd-sysctl.service
+mkdir etc/systemd/system/systemd-sysctl.service.d
+printf '[Service]\\nExecStart=\\nExecStart=/lib/systemd/systemd-sysctl /etc/sysctl.d/50-redhat.conf\\n' \\
+    >etc/systemd/system/systemd-sysctl.service.d/lab.conf
+echo 'net.ipv4.conf.*.rp_filter = 1' >etc/sysctl.d/50-redhat.conf
+"""
+# The switch has set the cards up already. NetworkManager does that again, from profiles as an administrator makes them.
+NETWORK = """
+printf '[main]\\nno-auto-default=*\\n[device]\\nmatch-device=mgmt0,vsw0,br-vsw\\nkeep-configuration=no\\n' \\
+    >etc/NetworkManager/conf.d/lab.conf
+profile() (
+    umask 077
+    nmcli --offline connection add con-name "$1" ifname "$@" | grep -v ^Warning \\
+        >"etc/NetworkManager/system-connections/$1.nmconnection"
+)
+profile mgmt0 type ethernet ipv4.method manual ipv4.addresses {address}/24 ipv6.method link-local
+profile br-vsw type bridge bridge.stp no ipv4.method disabled ipv6.method disabled
+profile vsw0 type ethernet master br-vsw slave-type bridge
 """
 SERVICE_HELPER = """\
 #!/bin/sh
@@ -73,14 +93,20 @@ class AlmaLinuxHost(SystemdHost):
     """A host on which the RPM can be installed, and then used with ``girginosvm``."""
 
     def __init__(self, name: str = "h1", *, switch: Switch | None = None) -> None:
-        super().__init__(name, switch=switch, prepare=PREPARE)
+        network = NETWORK.format(address=switch.address(name)) if switch else ""
+        super().__init__(name, switch=switch, prepare=PREPARE + network)
+
+    def open_ports(self) -> None:
+        """Add the service of the installed package to the default zone of firewalld, as docs/install.md says."""
+        self.run("firewall-cmd", "--permanent", "--add-service=girginosvm")
+        self.run("firewall-cmd", "--reload")
 
     def install(self, *packages: Path) -> None:
-        """Install or upgrade packages. Debian's rpm does so only with --force-debian."""
+        """Install or upgrade packages."""
         for package in packages:
             copy = self.files / "var/tmp" / package.name
             copy.write_bytes(package.read_bytes())
-            self.run("rpm", "--force-debian", "-U", Path("/var/tmp") / package.name, timeout=300)
+            self.run(*installable.RPM, "-U", Path("/var/tmp") / package.name, timeout=300)
             copy.unlink()
 
     def girginosvm(self, *arguments: str, timeout: float = 120) -> Any:

@@ -12,8 +12,11 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from tests.support.lab import machine
 from tests.support.node_processes import REPO
 
+# The rpm of Debian 12 installs nothing without this option, which later releases do not have.
+RPM: Final = ("rpm",) if machine.IN_TARGET_SYSTEM else ("rpm", "--force-debian")
 # It runs where the package is built, and on hosts with systemd.
 PROGRAM: Final = f"""#!/bin/sh
 export PYTHONPATH='{REPO}' PYTHONDONTWRITEBYTECODE=1
@@ -62,16 +65,21 @@ def run(*command: str | Path, **environment: str) -> str:
     return result.stdout
 
 
+def package_tree(tree: Path, folder: Path, release: int, **environment: str) -> Path:
+    """Package the program in ``tree`` on the machine, as ``make rpm`` does."""
+    command = machine.on_machine(REPO / "packaging/rpm/build.sh", tree, folder)
+    output = run(*command, RELEASE=str(release), COMPRESSION="1", PY=machine.PYTHON, **environment)
+    return Path(output.splitlines()[-1])
+
+
 def build_package(folder: Path, release: int = 1) -> Path:
-    """Build the RPM."""
+    """Build the RPM of a program that runs this checkout."""
     tree = folder / f"tree-{release}"
     tree.mkdir(parents=True)
     (tree / "girginosvm.bin").write_text(PROGRAM)
     (tree / "girginosvm.bin").chmod(0o755)
-    script = REPO / "packaging/rpm/build.sh"
     # Without a compiler's environment in the cache, the licences are those of the tests' packages.
-    settings = {"RELEASE": str(release), "COMPRESSION": "1", "XDG_CACHE_HOME": str(folder), "PY": sys.executable}
-    return Path(run(script, tree, folder / "rpm", **settings).splitlines()[-1])
+    return package_tree(tree, folder / "rpm", release, XDG_CACHE_HOME=str(folder))
 
 
 def build_distribution(folder: Path, package: Path) -> Path:

@@ -1,7 +1,8 @@
 """A virtual host that systemd has booted, for tests of the installed product.
 
 It sees the files of this machine through an overlay, so everything that is installed, written or deleted in it is gone
-with it. Services, ports, control groups and devices are its own. Files of the host are below ``files``.
+with it, but is still there after a boot. Services, ports, control groups and devices are its own. Files of the
+host are below ``files``.
 """
 
 from __future__ import annotations
@@ -26,14 +27,15 @@ mount -o bind,ro '{Path(__file__).parents[3]}' opt/checkout
 mount -o bind,ro '{sys.prefix}' opt/environment
 """
 CGROUPS = (Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup"))  # version 2, beside version 1 or alone
+DEVICES = "link set lo up\nlink add br-vsw type bridge\nlink set br-vsw up\n"
 NAMESPACES = ("--mount", "--pid", "--net", "--uts", "--ipc")
 
 
 class SystemdHost(Startable):
     """A host with systemd as process 1. It ends with the process that started it, also after SIGKILL.
 
-    ``prepare`` is a shell script that runs before systemd, with the host's root directory as ``$1``. On a ``switch``
-    the host has a management address; otherwise a loopback device is its only network, and it has no route.
+    ``prepare`` is a shell script that runs before the first boot, with the host's root directory as ``$1``. On a
+    ``switch`` the host has a management address; otherwise a loopback device is its only network, and it has no route.
     """
 
     def __init__(self, name: str = "h1", *, switch: Switch | None = None, prepare: str = "") -> None:
@@ -47,16 +49,16 @@ class SystemdHost(Startable):
         self._unshare: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        for name in ("layers", "root"):
-            (self.state / name).mkdir(exist_ok=True)
-        (self.state / "prepare").write_text(f'#!/bin/bash\nset -eu\ncd "$1"\n{MOUNT_CHECKOUT}{self._prepare}\n')
-        (self.state / "prepare").chmod(0o755)
+        """Boot the host, with the files that it had when it went off."""
+        for name, script in (("every-boot", MOUNT_CHECKOUT), ("first-boot", self._prepare)):
+            (self.state / name).write_text(f'#!/bin/bash\nset -eu\ncd "$1"\n{script}\n')
+            (self.state / name).chmod(0o755)
         self._cgroup.mkdir(exist_ok=True)
         argv = ("setpriv", "--pdeathsig", "KILL", "unshare", *NAMESPACES, "--fork", "--kill-child")
         with (self.state / "console.log").open("ab") as log:
             self._unshare = subprocess.Popen(
                 [*argv, INIT, self.state, self.name, self._cgroup],
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
                 cwd="/",
@@ -64,19 +66,25 @@ class SystemdHost(Startable):
             )
         children = Path(f"/proc/{self._unshare.pid}/task/{self._unshare.pid}/children")
         self.pid = int(wait_until(lambda: next(iter(children.read_text().split()), None), 10, "process 1"))
-        wait_until(self._is_booted, 60, f"systemd of {self.name}, see {self.state}/console.log")
-        self.run("ip", "link", "set", "lo", "up")
-        self.run("ip", "link", "add", "br-vsw", "type", "bridge")
-        self.run("ip", "link", "set", "br-vsw", "up")
+        run_command(["nsenter", "-t", str(self.pid), "-n", "ip", "-batch", "-"], True, 10, DEVICES)
         if self.switch:
             self.switch.connect_host(self.name, self.pid)
+        assert self._unshare.stdin is not None
+        self._unshare.stdin.close()  # process 1 has waited for its network devices
+        wait_until(self._is_booted, 120, f"systemd of {self.name}, see {self.state}/console.log")
 
     def stop(self) -> None:
         self.power_off()
         shutil.rmtree(self.state, ignore_errors=True)
 
+    def shut_down(self, seconds: float = 120) -> None:
+        """Run ``poweroff``, and wait until systemd has stopped all units and ended."""
+        self.run("systemctl", "--no-block", "poweroff", check=False)  # the shutdown can end this command, too
+        wait_until(lambda: not start_ticks(self.pid), seconds, f"{self.name} to be off")
+        self.power_off()
+
     def power_off(self) -> None:
-        """End everything at once, as with a power failure. The files are lost, too."""
+        """End everything at once, as with a power failure."""
         if self.pid and start_ticks(self.pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, signal.SIGKILL)
@@ -114,5 +122,7 @@ class SystemdHost(Startable):
     def _is_booted(self) -> bool:
         if self._unshare is not None and self._unshare.poll() is not None:
             raise LabError(f"{self.name} ended:\n{(self.state / 'console.log').read_text(errors='replace')}")
+        if Path(f"/proc/{self.pid}/comm").read_text() != "systemd\n":  # it still has the files of this machine
+            return False
         state = self.run("systemctl", "is-system-running", check=False).stdout.strip()
         return state in ("running", "degraded")

@@ -7,17 +7,18 @@ state=$1 name=$2 cgroup=$3
 # A control group of its own, in which the new cgroup namespace has its root.
 echo $$ >"$cgroup/cgroup.procs"
 if [ "${4:-}" != inside ]; then exec unshare --cgroup "$0" "$state" "$name" "$cgroup" inside; fi
-
+read -r || : # the input ends when the network devices are there
 
 mount --make-rprivate /
-# QEMU opens disks without the page cache, and libvirt remembers owners in trusted attributes: tmpfs has both.
-mount -t tmpfs -o mode=755 tmpfs "$state/layers"
-mkdir "$state"/layers/{upper,work}
-mount -t overlay -o "lowerdir=/,upperdir=$state/layers/upper,workdir=$state/layers/work" overlay "$state/root"
+# The files need not outlast this machine, so nothing is flushed (volatile). That takes a new work directory each time.
+rm -rf "$state/work"
+mkdir -p "$state"/{upper,work,root}
+mount -t overlay -o "lowerdir=/,upperdir=$state/upper,workdir=$state/work,volatile" overlay "$state/root"
 cd "$state/root"
 
 mount -t proc proc proc
-mount -t sysfs sysfs sys
+# Read-only, so that udev does not run: it would act on the devices of this machine.
+mount -t sysfs -o ro sysfs sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs run
 mount -t tmpfs tmpfs tmp
@@ -33,20 +34,25 @@ for node in "null 1 3" "zero 1 5" "full 1 7" "random 1 8" "urandom 1 9" "tty 5 0
 done
 if [ -e /dev/kvm ]; then mknod -m 666 dev/kvm c 10 232; fi
 
-# Nothing of this machine's own services, settings and data.
-rm -rf etc/systemd/system/*.wants var/lib/girginosvm etc/girginosvm var/log/journal
-rm -f etc/machine-id && touch etc/machine-id
-printf '%s\n' "$name" >etc/hostname
-printf '127.0.0.1 localhost %s\n' "$name" >etc/hosts
-: >etc/resolv.conf
-for unit in console-getty systemd-sysctl systemd-modules-load systemd-remount-fs systemd-logind getty.target \
-    sys-kernel-debug.mount sys-kernel-tracing.mount sys-kernel-config.mount sys-fs-fuse-connections.mount \
-    dev-hugepages.mount dev-mqueue.mount selinux-autorelabel-mark; do
-    [[ $unit == *.* ]] || unit=$unit.service
-    ln -sf /dev/null "etc/systemd/system/$unit"
-done
-ln -sf /lib/systemd/system/multi-user.target etc/systemd/system/default.target
-if [ -x "$state/prepare" ]; then "$state/prepare" "$state/root"; fi
+"$state/every-boot" "$state/root"
+if [ ! -e "$state/installed" ]; then
+    # Nothing of this machine's own services, settings and data.
+    rm -rf etc/systemd/system/*.wants var/lib/girginosvm etc/girginosvm var/log/journal
+    mkdir var/log/journal
+    systemd-id128 new >etc/machine-id
+    printf '%s\n' "$name" >etc/hostname
+    printf '127.0.0.1 localhost %s\n' "$name" >etc/hosts
+    : >etc/resolv.conf
+    for unit in console-getty systemd-sysctl systemd-modules-load systemd-remount-fs systemd-logind getty.target \
+        sys-kernel-debug.mount sys-kernel-tracing.mount sys-kernel-config.mount sys-fs-fuse-connections.mount \
+        dev-hugepages.mount dev-mqueue.mount selinux-autorelabel-mark systemd-binfmt; do
+        [[ $unit == *.* ]] || unit=$unit.service
+        ln -sf /dev/null "etc/systemd/system/$unit"
+    done
+    ln -sf /lib/systemd/system/multi-user.target etc/systemd/system/default.target
+    "$state/first-boot" "$state/root"
+    touch "$state/installed"
+fi
 
 mkdir -p mnt
 pivot_root . mnt

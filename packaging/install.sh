@@ -337,12 +337,13 @@ write_settings() {
 }
 
 open_firewall() {
+    local ports="TCP ports 80, 1995 to 1997, 7789 to 7988, 49152 to 49215 and UDP ports 1995, 4789"
     if ! firewall-cmd --state >/dev/null 2>&1; then
-        say "firewalld does not run; TCP ports 1995 to 1997 have to be reachable"
+        say "firewalld does not run; another firewall has to let in $ports"
     elif firewall-cmd --quiet --query-service=girginosvm; then
         say "firewalld has the ports open"
     else
-        say "opening TCP ports 1995 to 1997 in firewalld (service girginosvm)"
+        say "opening $ports in firewalld (service girginosvm)"
         firewall-cmd --quiet --permanent --add-service=girginosvm
         firewall-cmd --quiet --reload
     fi

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs what the tests and the demo need: distribution packages, the virtual environment, npm modules.
-# Run as root, from anywhere. The second run compares a stamp and ends at once.
+# Run it from anywhere; as root, if packages are missing. The second run compares a stamp and ends at once.
 #
 #   VENV=DIR  another virtual environment than .venv (it is then not written to)
 set -eu
@@ -24,22 +24,22 @@ ready() {
     [ -d tests/panel/node_modules ] && [ -d assets/web/vendor ]
 }
 if ready; then exit 0; fi
-[ "$(id -u)" = 0 ] || { say "needs root to install packages; run it once as root"; exit 1; }
 mkdir -p .cache
 
 packages_debian() {
     list="python3 python3-venv python3-dev gcc pkg-config rpm libvirt-dev libvirt-daemon-system libvirt-clients
           qemu-system-x86 qemu-utils ovmf iproute2 nftables iputils-ping util-linux kmod genisoimage e2fsprogs cpio
-          binutils patchelf ccache debootstrap openssh-client openssh-server sudo chromium-headless-shell curl jq pebble
+          binutils xz-utils patchelf ccache debootstrap openssh-client openssh-server sudo chromium-headless-shell curl jq pebble
           dnf createrepo-c firewalld shellcheck drbd-utils lvm2 thin-provisioning-tools swtpm swtpm-tools"
+    [ "${VERSION_ID:-13}" = 12 ] || list="$list virtiofsd" # no longer a part of QEMU
     command -v npm >/dev/null || list="$list nodejs npm"
     missing=
     for name in $list; do
         dpkg-query -W -f='${Status}' "$name" 2>/dev/null | grep -q 'ok installed' || missing="$missing $name"
     done
-    # The tiny guest is made of downloaded packages, so the lists are needed even when nothing is missing.
-    if [ -n "$missing" ] || ! apt-cache show busybox-static >/dev/null 2>&1; then apt-get -qq update; fi
     [ -n "$missing" ] || return 0
+    [ "$(id -u)" = 0 ] || { say "needs root to install$missing; run make tools once as root"; exit 1; }
+    apt-get -qq update
     say "installing$missing"
     [ -w /usr ] || { say "/usr is read-only: cannot install$missing"; exit 1; }
     quiet_services
@@ -78,18 +78,18 @@ packages_almalinux() {
 case "$ID" in
 debian) packages_debian ;;
 almalinux) packages_almalinux ;;
-*) say "$ID is not known here; written for Debian 12 and AlmaLinux 10"; exit 1 ;;
+*) say "$ID is not known here; written for Debian 12 and 13, and AlmaLinux 10"; exit 1 ;;
 esac
 
 # The distribution's Python comes first: it is a third faster than one compiled with default options, as by pyenv.
 python=
-for name in /usr/bin/python3 python3.11 python3.12 python3; do
-    if "$name" -c 'import sys; raise SystemExit(not (3, 11) <= sys.version_info[:2] < (3, 13))' 2>/dev/null; then
+for name in /usr/bin/python3 python3.11 python3.12 python3.13 python3; do
+    if "$name" -c 'import sys; raise SystemExit(not (3, 11) <= sys.version_info[:2] < (3, 14))' 2>/dev/null; then
         python=$name
         break
     fi
 done
-[ -n "$python" ] || { say "needs Python 3.11 or 3.12"; exit 1; }
+[ -n "$python" ] || { say "needs Python 3.11, 3.12 or 3.13"; exit 1; }
 
 if [ "$venv" = .venv ]; then
     lock="$python $(sha256sum requirements/dev.txt | cut -d' ' -f1)"

@@ -26,6 +26,10 @@ INDEPENDENT_TESTS = (
     *(f"tests/integration/test_{name}" for name in ("crash", "join", "lost", "recover", "upgrade", "voters")),
 )
 
+# Tests of these files run in the target system (build/target), unless they need no host at all.
+TARGET_TESTS = ("tests/drivers/", "tests/e2e/", *(f"tests/integration/test_{name}.py" for name in ("installer", "rpm")))
+# These run on the machine itself as well, as the demo does.
+MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/drivers/test_busy_domain.py", "tests/e2e/test_vm.py")
 
 FAILED_TESTS = Path(__file__).parents[1] / ".cache/failed-tests"
 MAX_REPEATED = 5
@@ -110,6 +114,15 @@ def pytest_configure(config: pytest.Config) -> None:
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(FailureList(config), "failure-list")
     config.pluginmanager.register(LevelReport(), "level-report")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark where `make test` runs a test: in the target system, on the machine, or in both."""
+    is_for_target = item.nodeid.startswith(TARGET_TESTS) and level_of(item) != "unit"
+    if is_for_target:
+        item.add_marker("target")
+    if not is_for_target or item.nodeid.startswith(MACHINE_TESTS):
+        item.add_marker("machine")
 
 
 @pytest.hookimpl(trylast=True)

@@ -17,7 +17,7 @@ say() { echo "exe: $*" >&2; }
 digest() { sha256sum "$@" | sha256sum | cut -c1-16; }
 
 for tool in gcc objdump patchelf ccache flock; do
-    command -v "$tool" >/dev/null || { say "$tool is missing; make setup installs it"; exit 1; }
+    command -v "$tool" >/dev/null || { say "$tool is missing; make tools installs it"; exit 1; }
 done
 
 # Everything that the compiled code depends on. Panel, help pages and documentation are copied, and cost no compilation.
@@ -75,7 +75,7 @@ fi
 touch "$built"
 [ "${1:-}" != cache ] || exit 0
 
-[ -d assets/web/vendor ] || { say "the libraries of the panel are missing; make setup installs them"; exit 1; }
+[ -d assets/web/vendor ] || { say "the libraries of the panel are missing; make tools installs them"; exit 1; }
 tree=$out/girginosvm.dist
 rm -rf "$tree"
 mkdir -p "$out"
@@ -85,8 +85,11 @@ mkdir "$tree/girginosvm"
 cp -r assets docs "$tree/girginosvm"
 chmod -R u=rwX,go=rX "$tree"
 
-bundled=$(find "$tree" -name 'libvirt*.so.*')
-[ -z "$bundled" ] || { say "libvirt belongs to the host, and was bundled: $bundled"; exit 1; }
+# Libraries inside Python packages have names of their own, with a hash. All others belong to the host.
+bundled=$(find "$tree" -name 'lib*.so.*' ! -name 'libpython3*' ! -regex '.*-[0-9a-f]+\.so[.0-9]*' -printf ' %f')
+[ -z "$bundled" ] || { say "these would hide libraries of the host; exclude them in build/nuitka.spec:$bundled"; exit 1; }
+# Debian has both names, AlmaLinux only the second.
+find "$tree" -name '_bz2*.so' -exec patchelf --replace-needed libbz2.so.1.0 libbz2.so.1 {} +
 newest=$(find "$tree" -type f \( -name '*.so*' -o -name '*.bin' \) -exec objdump -T {} + 2>/dev/null |
     grep -oE 'GLIBC_[0-9.]+' | sort -uV | tail -1)
 [ "$(printf '%s\n' "$newest" "GLIBC_$max_glibc" | sort -V | tail -1)" = "GLIBC_$max_glibc" ] ||

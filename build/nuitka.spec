@@ -30,8 +30,17 @@
 --include-module=_heapq
 --include-module=yaml._yaml
 
-# never bundled: libvirt and its plugins belong to the host
+# Never bundled: libraries of the system. A process has one library of each name, so a bundled one would hide the newer
+# one that the host's libvirt needs. They also get the security updates of the host.
 --noinclude-dlls=libvirt*.so*
+--noinclude-dlls=libssl.so*
+--noinclude-dlls=libcrypto.so*
+--noinclude-dlls=libexpat.so*
+--noinclude-dlls=libffi.so*
+--noinclude-dlls=liblzma.so*
+--noinclude-dlls=libbz2.so*
+--noinclude-dlls=libuuid.so*
+--noinclude-dlls=libzstd.so*
 
 # not needed at run time (pyroute2 needs unittest.mock: unittest stays)
 --nofollow-import-to=pyroute2.fixtures

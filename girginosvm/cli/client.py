@@ -18,7 +18,6 @@ from urllib.parse import quote, urlencode, urlsplit
 from girginosvm.cli.errors import CliError, error_from_response
 from girginosvm.core import text
 from girginosvm.core.backoff import retry_delay_s
-from girginosvm.core.host_ca import host_ca_file
 
 _DEFAULT_PORT: Final = 1996
 _MAX_TRIES: Final = 4
@@ -211,12 +210,12 @@ class Client:
             raise CliError("Unsafe", "url-not-encrypted", detail, hint=f"use https: --url https{self._url[4:]}")
         import ssl
 
-        ca_file: str | None = self._ca or host_ca_file()
+        ca_file: str | None = self._ca or None
         try:
             if self._ca:
                 context = ssl.create_default_context(cadata=_read_certificates(self._ca))
             else:
-                context = ssl.create_default_context(cafile=ca_file)
+                context = ssl.create_default_context()
                 if self._own_ca and os.path.exists(self._own_ca):
                     ca_file = self._own_ca
                     context.load_verify_locations(ca_file)

@@ -8,7 +8,6 @@ import urllib.request
 from typing import Final
 
 from girginosvm.cli.errors import CliError
-from girginosvm.core.host_ca import host_ca_file
 
 _TIMEOUT_S: Final = 60
 
@@ -17,7 +16,7 @@ class Download:
     """A download that ends early is an error, so that the node never gets a part of a file as a whole one."""
 
     def __init__(self, url: str) -> None:
-        context = ssl.create_default_context(cafile=host_ca_file())
+        context = ssl.create_default_context()
         try:
             self._response: http.client.HTTPResponse = urllib.request.urlopen(url, timeout=_TIMEOUT_S, context=context)
         except (OSError, ValueError, http.client.HTTPException) as error:

@@ -1,5 +1,6 @@
-"""The compiled build (``make exe``) works in a bare system without Python."""
+"""The compiled build (``make exe``) works in a bare system without Python, and with the libraries of the target."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -34,6 +35,14 @@ def test_selftest_passes_without_python_and_leaves_nothing(compiled_build: Path,
     done = bare_system.run(root, compiled_build, SELFTEST)
     assert "libvirt: ok" in done.stdout, done
     assert "nothing is missing" in done.stdout.splitlines()[-1], done
+
+
+def test_selftest_passes_with_a_libvirt_that_needs_a_newer_openssl(compiled_build: Path) -> None:
+    """A bundled OpenSSL would hide that of the host, and libvirt could not be loaded."""
+    needed = subprocess.check_output(["objdump", "-p", "/usr/lib/x86_64-linux-gnu/libvirt.so.0"], text=True)
+    assert "libcurl.so.4" in needed, "run this test in the target system: build/target/run.sh"
+    done = subprocess.run([compiled_build / "girginosvm.bin", "selftest"], text=True, capture_output=True, check=False)
+    assert (done.returncode, "libvirt: ok" in done.stdout) == (0, True), done
 
 
 def test_node_command_line_and_completion_work_without_python(compiled_build: Path, root: Path) -> None:

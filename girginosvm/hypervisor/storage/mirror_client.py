@@ -22,7 +22,6 @@ from typing import Any, BinaryIO, Final
 from urllib.parse import unquote, urlsplit
 
 from girginosvm.core.errors import HostError, Invalid, SafetyCheckFailed
-from girginosvm.core.host_ca import host_ca_file
 from girginosvm.core.text import redact_url
 
 _TIMEOUT_S: Final = 30.0
@@ -229,7 +228,7 @@ def http_response(
     try:
         port = url.port or (443 if secure else 80)
         addresses = resolve_safely(host, port, trusted=is_trusted(source, trusted), resolve=resolve)
-        context = ssl.create_default_context(cafile=host_ca_file()) if secure else None
+        context = ssl.create_default_context() if secure else None
         connection = _PinnedConnection(host, port, addresses, context)
         connection.connect()
         timeout = StallTimeout(connection.sock, window_s=window_s)

@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core import host_ca
 from girginosvm.core.errors import HostError, Invalid, SafetyCheckFailed
 from girginosvm.core.text import redact_url
 from girginosvm.http.tls import CertificateStore
@@ -120,9 +119,7 @@ def test_trusted_mirror_may_be_local_but_not_metadata_service(port: int) -> None
         http_response(f"{here}/index.json", {}, trusted=(here,), resolve=Names(["169.254.169.254"]))
 
 
-def test_mirror_certificate_is_checked_with_ca_of_enterprise_linux(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_mirror_certificate_is_checked_with_ca_of_the_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     certificates = CertificateStore(tmp_path)
     certificates.ensure_certificate(["localhost"])
     server = ThreadingHTTPServer(("127.0.0.1", 0), _Mirror)
@@ -133,7 +130,7 @@ def test_mirror_certificate_is_checked_with_ca_of_enterprise_linux(
     try:
         with pytest.raises(HostError, match="CERTIFICATE_VERIFY_FAILED"):
             http_response(here, {}, trusted=(here,), resolve=Names(["127.0.0.1"]))
-        monkeypatch.setattr(host_ca, "_ENTERPRISE_LINUX", str(certificates.ca_file))
+        monkeypatch.setenv("SSL_CERT_FILE", str(certificates.ca_file))
         with http_response(here, {}, trusted=(here,), resolve=Names(["127.0.0.1"])) as answer:
             assert answer.status == 200
     finally:

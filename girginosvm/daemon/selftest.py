@@ -1,13 +1,16 @@
 """``girginosvm selftest``: checks that an installation is complete and works on this host, also without Python.
 
 Imports every module, because one that the compiler has left out fails only then. Uses the important libraries once, and
-runs a node on a fake host (``selftest_node``). Everything happens in a temporary directory.
+runs a node on a fake host (``selftest_node``). Everything happens in a temporary directory. ``--host`` tests the real
+node instead (``selftest_host``).
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import pkgutil
+import re
 import signal
 import ssl
 import sys
@@ -20,7 +23,8 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import girginosvm
-from girginosvm.daemon import selftest_node
+from girginosvm.core.root import resolve_root
+from girginosvm.daemon import selftest_host, selftest_node
 from girginosvm.http.tls import CertificateStore
 
 # The packages of requirements/run.in, and C accelerators whose absence Python does not report.
@@ -47,7 +51,24 @@ THIRD_PARTY: Final = (
     "yaml",
     "yaml._yaml",
 )
-_LIBVIRT_LIBRARY: Final = "libvirt.so"  # belongs to the host, and is not part of an installation
+# libvirt belongs to the host, and a witness needs none. A libvirt that exists but cannot be loaded is a failure.
+_NO_LIBVIRT: Final = re.compile(r"libvirt(-\w+)?\.so[.\d]*: cannot open shared object file")
+_DESCRIPTION: Final = """\
+Check that this installation is complete. Uses a temporary directory and
+simulated VMs; the node and the VMs of this host are not affected.
+
+With --host, the running node tests this host instead: it starts a real VM of
+64 MiB with a filter and a snapshot, and deletes it. SELinux denials are listed.
+This needs root and no quorum; other VMs and other nodes are not affected."""
+_EXIT_CODES: Final = """\
+exit codes:
+  0  passed, perhaps with warnings
+  1  failed
+  2  wrong input
+  3  --host: not run as root
+  5  --host: the node runs no VMs, since it is a witness
+  7  --host: not tested; the node is stopped, or memory or disk space is short
+  8  --host: the node ended during the test"""
 
 
 class _NoLibvirtError(Exception):
@@ -57,17 +78,17 @@ class _NoLibvirtError(Exception):
 def _import_modules(required: list[str]) -> None:
     """Import all modules of this package and of the libraries, and those that ``required`` names."""
     found = (module.name for module in pkgutil.walk_packages(girginosvm.__path__, "girginosvm."))
-    missing = []
+    missing: dict[str, str] = {}  # the first module for each reason
     for name in dict.fromkeys((*THIRD_PARTY, *found, *required)):
         if name == "girginosvm.__main__":
             continue
         try:
             import_module(name)
         except Exception as error:
-            if _LIBVIRT_LIBRARY not in str(error):
-                missing.append(f"{name} ({type(error).__name__}: {error})")
+            if not _NO_LIBVIRT.match(str(error)):
+                missing.setdefault(f"{type(error).__name__}: {error}", name)
     if missing:
-        raise ImportError("cannot import " + ", ".join(missing))
+        raise ImportError("cannot import " + ", ".join(f"{name} ({reason})" for reason, name in missing.items()))
 
 
 def _use_sqlite() -> None:
@@ -108,7 +129,7 @@ def _use_libvirt() -> None:
     try:
         libvirt = import_module("libvirt")
     except ImportError as error:
-        if _LIBVIRT_LIBRARY in str(error):
+        if _NO_LIBVIRT.match(str(error)):
             raise _NoLibvirtError from error
         raise
     connection = libvirt.open("test:///default")
@@ -157,15 +178,34 @@ def _exit(*_: object) -> None:
     sys.exit(128 + signal.SIGTERM)  # so that temporary files are deleted
 
 
-def main(arguments: list[str]) -> int:
-    """Check this installation and return 0 if nothing is missing, otherwise 1."""
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser of the arguments. Its help is also a part of the man page."""
     parser = argparse.ArgumentParser(
         prog="girginosvm selftest",
-        description="Check that this installation is complete and works on this host. Uses a temporary directory and "
-        "simulated VMs; the node and the VMs of this host are not affected.",
+        description=_DESCRIPTION,
+        epilog=_EXIT_CODES,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("modules", metavar="MODULE", nargs="*", help="Python module that must be part of it")
-    modules = parser.parse_args(arguments).modules
+    parser.add_argument("--host", action="store_true", help="test this host with a real VM")
+    parser.add_argument("--root", metavar="DIR", help="with --host: root directory of the node (default: /)")
+    return parser
+
+
+def main(arguments: list[str]) -> int:
+    """Check this installation, or the host, and return the exit code."""
+    parser = build_parser()
+    options = parser.parse_args(arguments)
+    if options.host and options.modules:
+        parser.error("--host takes no name: it tests the host on which it runs")
+    if options.root and not options.host:
+        parser.error("--root needs --host")
+    if options.host:
+        return selftest_host.run(resolve_root(options.root, os.environ))
+    return _check_installation(options.modules)
+
+
+def _check_installation(modules: list[str]) -> int:
     started_s = time.monotonic()
     previous_handler = signal.signal(signal.SIGTERM, _exit)
     try:

@@ -28,6 +28,7 @@ from girginosvm.features import (
     pinning,
     replica,
     schedule,
+    selftest,
     snapshot,
     storage,
     vm,
@@ -66,6 +67,7 @@ REGISTRY: Final = Registry(
         batch.MANIFEST,
         event.MANIFEST,
         diagnostics.MANIFEST,
+        selftest.MANIFEST,
     ),
     is_tested=True,
 )

@@ -44,6 +44,13 @@ def is_enabled() -> bool:
     return _SWITCH.exists()
 
 
+def mode() -> str:
+    """Return ``enforcing``, ``permissive`` or ``disabled``."""
+    if not is_enabled():
+        return "disabled"
+    return "enforcing" if _SWITCH.read_bytes().startswith(b"1") else "permissive"
+
+
 def type_of(context: str) -> str:
     """Return the type in a context such as ``system_u:object_r:virt_image_t:s0``; empty if it has none."""
     return (context.split(":") + [""] * 3)[2]

@@ -25,6 +25,7 @@ from girginosvm import __version__  # noqa: E402 - the path is set above
 from girginosvm.cli import command_parser, completion  # noqa: E402
 from girginosvm.cli.command_table import COMMANDS  # noqa: E402
 from girginosvm.cli.commands import DAEMONS, LOCAL_COMMANDS, CliCommand  # noqa: E402
+from girginosvm.daemon import selftest  # noqa: E402
 
 ALL_COMMANDS: Final = sorted((*COMMANDS, *LOCAL_COMMANDS), key=lambda command: command["name"])
 SHARED_GROUPS: Final = ("request options", "global options")
@@ -91,6 +92,14 @@ def command_section(command: CliCommand, prog: str) -> str:
     return text
 
 
+def daemon_section(name: str, summary: str) -> str:
+    """Return the description of a command that has options of its own."""
+    text = f'.SS "{name}"\n{escape(summary)}.\n'
+    if name != "selftest":
+        return f"{text}systemd starts it.\n"
+    return f"{text}.PP\n.nf\n{escape(selftest.build_parser().format_help())}.fi\n"
+
+
 def shared_options(prog: str) -> Iterator[str]:
     """Return the options that many commands have, each of them once."""
     for title in SHARED_GROUPS:
@@ -114,7 +123,7 @@ def man_page(prog: str, summary: str, description: str, commands: Sequence[CliCo
         f".SH DESCRIPTION\n{escape(description)}\n",
         ".SH COMMANDS\n",
         *(command_section(command, prog) for command in commands),
-        *(f'.SS "{name}"\n{escape(text)}. systemd starts it.\n' for name, text in daemons),
+        *(daemon_section(name, text) for name, text in daemons),
         *shared_options(prog),
         ".SH EXIT STATUS\n" + "".join(tagged(*row) for row in EXIT_STATUS),
         ".SH FILES\n" + "".join(tagged(*row) for row in FILES),

@@ -32,6 +32,7 @@ SINGLE_NODE_FILES = (
     "sampler.py",
     "shared_serial.py",
     "task_runner.py",
+    "trial_vm.py",
     "user_data.py",
 )
 FILES = sorted(file for file in FEATURES.glob("*/*.py") if file.name not in SINGLE_NODE_FILES)

@@ -16,6 +16,7 @@ import pytest
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.core.settings import Settings
+from girginosvm.daemon import selftest
 from girginosvm.http.documentation import render_page
 from tests.architecture.test_problem_pages import is_valid_command
 
@@ -50,7 +51,10 @@ def test_links_and_commands_are_valid(page: Path) -> None:
     assert [link for link in links if not is_valid_link(page, *link)] == []
     for command in find_commands(text):
         words = shlex.split(command)[1:]
-        assert is_valid_command(words), command
+        if words[0] == "selftest":  # it has a parser of its own, which raises SystemExit
+            selftest.build_parser().parse_args(words[1:])
+        else:
+            assert is_valid_command(words), command
     for words in map(str.split, re.findall(r"`girginosvm ([a-z][a-z -]*)", text)):
         is_daemon = words[0] in dict(commands.DAEMONS)
         assert is_daemon or commands.match_command((*COMMANDS, *commands.LOCAL_COMMANDS), words)[0], words

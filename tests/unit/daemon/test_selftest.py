@@ -66,6 +66,23 @@ def test_selftest_without_libvirt_on_the_host_passes(
     assert "libvirt: not installed on this host" in capsys.readouterr().out
 
 
+def test_selftest_fails_if_the_libvirt_of_the_host_cannot_be_loaded(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    reason = "libssl.so.3: version `OPENSSL_3.2.0' not found (required by /lib64/libvirt.so.0)"
+
+    def import_module(name: str) -> object:
+        if "libvirt" in name:
+            raise ImportError(reason)
+        return original(name)
+
+    original = selftest.import_module
+    monkeypatch.setattr(selftest, "import_module", import_module)
+    monkeypatch.setattr(selftest.selftest_node, "check", lambda root: None)
+    assert selftest.main([]) == 1
+    assert f"libvirt: FAILED: {reason}" in capsys.readouterr().out
+
+
 def test_terminated_selftest_leaves_no_files_and_processes(folder: Path) -> None:
     command = [sys.executable, "-m", "girginosvm", "selftest"]
     process = subprocess.Popen(command, cwd=ROOT, env={"PATH": "/usr/bin:/bin", "TMPDIR": str(folder)})

@@ -190,6 +190,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
         for phase in (True, False)
     ]
     assert phases == [
-        ["network", "vm", "metrics", "firewall", "ipam", "arpguard", "replica"],
+        ["network", "vm", "metrics", "firewall", "ipam", "arpguard", "replica", "selftest"],
         ["node", "storage", "image", "schedule", "migration", "evacuation", "ha", "pinning"],
     ]

@@ -1,0 +1,102 @@
+"""``girginosvm selftest --host``: lets the node test its host with a small VM, and adds what SELinux has denied.
+
+The running agent does the work (``features/selftest``), so it meets the restrictions of its service, and the VM is
+deleted even if this process is killed.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from girginosvm.features.selftest.requests import SelftestReport, SelftestStep
+from girginosvm.hypervisor import selinux, selinux_denials
+
+_TIMEOUT_S: Final = 900
+_MAX_DENIALS: Final = 20
+_LABELS: Final = {"ok": "ok", "warn": "warning", "fail": "FAILED", "postponed": "not now", "skipped": "skipped"}
+# The last two are those of other commands for "try again" and "not possible in the present state".
+_EXIT_CODES: Final = {"fail": 1, "postponed": 7, "skipped": 5}
+_INTERRUPTED: Final = 130
+_SELINUX_ADVICE: Final = "restorecon -R /var/lib/girginosvm /run/girginosvm; ausearch -m avc -ts recent | audit2why"
+
+
+def run(root: str) -> int:
+    """Test the host of the node below ``root``, print a line for each step, and return the exit code."""
+    # The layers forbid a static import of the command line.
+    cli_error = import_module("girginosvm.cli.errors").CliError
+    socket = import_module("girginosvm.cli.local").resolve_socket(None, root, os.environ)
+    client = import_module("girginosvm.cli.client").Client(socket, timeout_s=_TIMEOUT_S)
+    started_s = time.time()
+    try:
+        _print("testing this host with a small VM")
+        report = msgspec.convert(client.send("POST", "/v1/selftest", {}, "").value, SelftestReport)
+    except KeyboardInterrupt:
+        _print("interrupted; the node ends the test by itself, and deletes its VM")
+        return _INTERRUPTED
+    except cli_error as error:
+        is_older = error.family == "Missing"
+        hint = "an older release still runs: systemctl restart girginosvm-raft girginosvm" if is_older else error.hint
+        _print(f"the host was not tested: {error.detail}; next: {hint}")
+        return int(error.exit_code)
+    denials = check_selinux(selinux.mode(), selinux_denials.log_path(), started_s)
+    return print_report(report.steps, denials)
+
+
+def check_selinux(mode: str, log: Path, started_s: float) -> list[SelftestStep]:
+    """Return a line about SELinux, or one for each denial since this time, those that have stopped something first."""
+    if mode == "disabled":
+        return [SelftestStep("SELinux", "ok", "it is disabled, so it has denied nothing")]
+    kernel_log = "journalctl -b --grep 'avc: +denied'"
+    try:
+        found = selinux_denials.read_since(log, started_s)
+    except OSError as error:
+        return [SelftestStep("SELinux", "warn", f"{mode}; cannot read {log}: {error.strerror}", kernel_log)]
+    if not found.records:  # libvirt records the start of each VM
+        return [SelftestStep("SELinux", "warn", f"{mode}; {log} has no new record; does auditd run?", kernel_log)]
+    if not found.denials:
+        return [SelftestStep("SELinux", "ok", f"{mode}, and nothing was denied")]
+    denials = sorted(found.denials, key=lambda denial: (not denial.concerns_vms, not denial.enforced))
+    lines = [_describe(denial) for denial in denials[:_MAX_DENIALS]]
+    summary = f"{mode}; different denials during the test: {len(denials)}"
+    return [*lines, SelftestStep("SELinux", "warn", summary, _SELINUX_ADVICE)]
+
+
+def _describe(denial: selinux_denials.Denial) -> SelftestStep:
+    if not denial.concerns_vms:
+        return SelftestStep("SELinux, other programs", "warn", denial.text)
+    return SelftestStep("SELinux denied" if denial.enforced else "SELinux only logged", "warn", denial.text)
+
+
+def print_report(steps: list[SelftestStep], denials: list[SelftestStep]) -> int:
+    """Print all steps and return the exit code. The last line has the result with its cause; the installer shows it."""
+    for step in (*steps, *denials):
+        _print(f"{step.name}: {_LABELS[step.state]}: {step.says}{_next(step.next)}")
+    stop = next((step for step in steps if step.state in _EXIT_CODES), None)
+    if stop is None:
+        has_warnings = any(step.state == "warn" for step in (*steps, *denials))
+        _print(f"this host runs VMs{', but see the warnings' if has_warnings else ''}")
+        return 0
+    denied = next((step.says for step in denials if step.name == "SELinux denied"), "")
+    if stop.state != "fail":
+        _print(f"the host was not tested: {stop.says}{_next(stop.next)}")
+    elif denied:
+        _print(f"step {stop.name} failed: {stop.says}; SELinux denied: {denied}{_next(_SELINUX_ADVICE)}")
+    else:
+        _print(f"step {stop.name} failed: {stop.says}{_next(stop.next)}")
+    return _EXIT_CODES[stop.state]
+
+
+def _next(advice: str) -> str:
+    return f"; next: {advice}" if advice else ""
+
+
+def _print(line: str) -> None:
+    sys.stdout.write(f"{line}\n")
+    sys.stdout.flush()

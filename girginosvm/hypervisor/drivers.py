@@ -37,7 +37,10 @@ class Domains(Protocol):
     """The VMs of this host (libvirt)."""
 
     async def observe(self) -> tuple[ObservedDomain, ...]:
-        """Return all domains, managed or not, ordered by id."""
+        """Return all domains, managed or not, ordered by id. None of them delays the answer.
+
+        One whose QEMU hangs has the reason ``NOT_RESPONDING``, and all calls for it but ``power_off`` raise HostError
+        ``vm-not-responding``. One that cannot be described has the power state ``UNKNOWN`` and no devices."""
         ...
 
     async def define(self, spec: DomainSpec) -> None:
@@ -55,7 +58,7 @@ class Domains(Protocol):
         ...
 
     async def power_off(self, vm: str, *, generation: int) -> None:
-        """Turn the VM off at once, unless it is off."""
+        """Turn the VM off at once, also one that hangs, unless it is off."""
         ...
 
     async def reboot(self, vm: str, *, generation: int, count: int, force: bool = False) -> str:

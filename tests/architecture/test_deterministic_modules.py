@@ -19,6 +19,7 @@ SINGLE_NODE_FILES = (
     "channel_process.py",
     "evacuation_reconciler.py",
     "handlers.py",
+    "host_state.py",
     "readiness.py",
     "reconciler.py",
     "outcome.py",

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.kill_points import kill_points
 from tests.support.node_processes import Node
 from tests.support.vm_pair import (
@@ -195,3 +196,15 @@ def test_killed_process_leaves_vm_on_one_node(pair: Pair, vm: str, point: str) -
     assert here == ("n2" if operation["state"] == "done" else "n1")
     assert power_of(pair[here], vm) == "running"
     wait_until_empty(pair["n1" if here == "n2" else "n2"], vm)
+
+
+def test_migration_of_a_hung_vm_is_cancelled_so_that_it_can_be_powered_off(pair: Pair, vm: str) -> None:
+    first, second = pair.values()
+    answer = start_slow_migration(first, vm)
+    FakeDomains(host_of(first)).hang(vm)
+    first.call("POST", f"/v1/vms/{vm}/migrate-cancel", {})
+    assert wait_for_end(first, answer)["problem"]["code"] == "migration-cancelled"
+    host_of(first).delay("migrations.send", 0)
+    assert wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/stop", {"force": True}))["state"] == "done"
+    assert power_of(first, vm) == "stopped"
+    wait_until_empty(second, vm)

@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.hung_domains import find_settled
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
@@ -39,8 +40,8 @@ async def _attach_disk(work: TaskContext, task: AttachDiskTask) -> None:
         if error.code in TRANSIENT_ERRORS:
             raise
         # An attempt before a crash may have attached it, and the guest may have written to it.
-        domains = await work.node.host.domains.observe()
-        if not any(used.path == disk.path for domain in domains for used in domain.disks):
+        domain = find_settled(await work.node.host.domains.observe(), work.vm.id)
+        if domain is None or all(used.path != disk.path for used in domain.disks):
             await work.node.host.volumes.remove(disk.path)
             raise
 

@@ -89,7 +89,8 @@ class MigrationReconciler:
                 send = partial(self._source.send, row, is_target_away=is_away)
                 queue.submit(row["vm"], send if moves else partial(self._source.replace_disks, row))
             elif row["cancelled"]:
-                await self._context.host.migrations.cancel(row["vm"])
+                cancel = partial(self._source.cancel, row, partial(queue.cancel, row["vm"]))
+                queue.keep_running(f"{row['vm']} cancel", cancel)
         is_waiting = False
         for row in state.incoming:
             subject = f"{row['vm']} arrives"

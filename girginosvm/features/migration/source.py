@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,6 +13,7 @@ import msgspec
 from girginosvm.core.errors import HostError, Problem, Unavailable
 from girginosvm.core.host_port import parse_host_port
 from girginosvm.core.host_types import DiskCopySpec, DiskSpec, MigrationSpec, PowerState
+from girginosvm.core.hung_domains import find_settled, is_hung
 from girginosvm.core.pool_paths import path_on_host
 from girginosvm.core.tuning_types import Tuning
 from girginosvm.core.vm_types import SnapshotFiles
@@ -91,6 +92,21 @@ class MigrationSource:
             self._context, CompleteMigration(vm=vm, node=self._context.node, generation=row["generation"])
         )
 
+    async def cancel(self, row: Row, stop_copying: Callable[[], None]) -> None:
+        """Let the copy of a cancelled migration fail. A hung QEMU cannot be told to, and its VM takes no request to
+        power off while it migrates. So that migration ends in the log first, and ``stop_copying`` is called then."""
+        vm = row["vm"]
+        if any(domain.id == vm and is_hung(domain) for domain in await self._context.host.domains.observe()):
+            await end_migration(self._context, row, _CANCELLED)
+            stop_copying()
+            self._remove_sockets(vm)
+            return
+        try:
+            await self._context.host.migrations.cancel(vm)
+        except HostError as error:
+            self._context.log.warning("migration.cancel-failed", vm=vm, detail=error.detail)
+        await asyncio.sleep(_CHECK_INTERVAL_S)  # the next round repeats it if the copy had not begun yet
+
     async def _target_has_everything(self, row: Row) -> bool:
         """Whether the replicated disks on the target have the last writes of the VM, which is paused now. A short
         interruption of the connection is waited for."""
@@ -125,11 +141,8 @@ class MigrationSource:
     async def _uses(self, vm: str, disks: tuple[NewDisk, ...]) -> bool:
         """Whether QEMU uses the new disks. The VM is paused then, and its old disks are equal."""
         new = {self._context.host_path(disk.path) for disk in disks}
-        domains = await self._context.host.domains.observe()
-        return any(
-            domain.id == vm and domain.power is PowerState.PAUSED and new <= {disk.path for disk in domain.disks}
-            for domain in domains
-        )
+        domain = find_settled(await self._context.host.domains.observe(), vm)
+        return domain is not None and domain.power is PowerState.PAUSED and new <= {disk.path for disk in domain.disks}
 
     async def _copy_disks(self, row: Row, disks: tuple[NewDisk, ...]) -> None:
         vm_id = row["vm"]
@@ -138,7 +151,7 @@ class MigrationSource:
         vm: DesiredVm = await self._context.read(
             lambda reader: next(vm for vm in desired_vms(reader, self._context) if vm.id == vm_id)
         )
-        domain = next((domain for domain in await self._context.host.domains.observe() if domain.id == vm_id), None)
+        domain = find_settled(await self._context.host.domains.observe(), vm_id)
         # A process that was killed may have left it paused.
         if vm.power == "on" and (domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED)):
             raise HostError("domain-off", f"VM {vm.name} stopped while its disks were copied")
@@ -175,10 +188,8 @@ class MigrationSource:
 
     async def _has_left(self, vm: str) -> bool:
         """Whether libvirt has moved the VM to the target. Only then is it complete there."""
-        domains = await self._context.host.domains.observe()
-        return any(
-            domain.id == vm and domain.power is PowerState.STOPPED and domain.reason == "migrated" for domain in domains
-        )
+        domain = find_settled(await self._context.host.domains.observe(), vm)
+        return domain is not None and domain.power is PowerState.STOPPED and domain.reason == "migrated"
 
     async def _is_cancelled(self, vm: str) -> bool:
         sql = "SELECT 1 FROM vm_migration WHERE vm = ? AND cancelled = 1"

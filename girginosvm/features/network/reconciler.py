@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import PowerState
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network import plan as plans
 from girginosvm.features.network.commands import ReportNetwork
@@ -89,6 +90,8 @@ class NetworkReconciler:
             with contextlib.suppress(HostError):  # without libvirt no VM starts
                 domains = await self._context.host.domains.observe()
                 taps = {nic.tap for domain in domains if domain.id in adopted for nic in domain.nics if nic.tap}
+                if any(domain.id in adopted and domain.power is PowerState.UNKNOWN for domain in domains):
+                    taps.update(self._taps)  # such a domain is listed without its interfaces
                 self._taps = tuple(sorted(taps))
         management = msgspec.structs.replace(management, taps=self._taps if adopted else ())
         if is_written := await self._context.host.filter.block_management_ports(management):

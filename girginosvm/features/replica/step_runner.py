@@ -7,6 +7,7 @@ import contextlib
 import ipaddress
 import os
 import socket
+import sys
 from typing import Final
 
 import msgspec
@@ -25,6 +26,7 @@ from girginosvm.features.replica.reports import ReportReplicaRemoved
 
 # QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
 _POWER_OFF_TIMEOUT_S: Final = 5.0
+_ANY_GENERATION: Final = sys.maxsize  # drivers refuse only a generation that is older than the domain's
 _SOURCE_RETRY_S: Final = 0.3
 
 
@@ -76,9 +78,7 @@ async def _run_protection_step(context: NodeContext, desired: DesiredReplica, st
             # Safety does not depend on it: the guest has no network, and this copy will be overwritten.
             with contextlib.suppress(HostError, TimeoutError):
                 async with asyncio.timeout(_POWER_OFF_TIMEOUT_S):
-                    for domain in await host.domains.observe():
-                        if domain.id == vm:
-                            await host.domains.power_off(vm, generation=domain.generation)
+                    await host.domains.power_off(vm, generation=_ANY_GENERATION)
 
 
 async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool) -> None:

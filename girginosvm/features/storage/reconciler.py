@@ -6,7 +6,7 @@ import os
 from functools import partial
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import ObservedDomain, PoolFacts
+from girginosvm.core.host_types import ObservedDomain, PoolFacts, PowerState
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.work_queue import WorkQueue
@@ -61,6 +61,8 @@ class StorageReconciler:
         if not rows:
             return True
         domains = await self._context.host.domains.observe()
+        if unknown := [domain.name for domain in domains if domain.power is PowerState.UNKNOWN]:
+            raise HostError("libvirt-timeout", f"no disk is deleted while libvirt does not describe {unknown[0]}")
         users = {os.path.realpath(disk.path): domain for domain in domains for disk in domain.disks if disk.path}
         is_done = True
         for row in rows:

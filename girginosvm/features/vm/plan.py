@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host_types import ObservedDomain, PowerState, drive_serial
+from girginosvm.core.hung_domains import is_hung
 from girginosvm.core.messages import Message, message
 from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
@@ -142,12 +143,10 @@ class ObservedVm(msgspec.Struct, frozen=True):
 def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     """The steps that can be taken now, in order. The last one is always ``Done`` or a ``Wait``."""
     domain = observed.domain
-    if domain is not None and domain.power is PowerState.UNKNOWN:
-        return (Wait(message("step.unreadable", why=domain.reason or "no state")),)
-    if domain is not None and not domain.managed and not desired.adopted:
-        return (Wait(message("step.domain-foreign", id=desired.id)),)
-    if domain is not None and domain.generation > desired.generation:
-        return (Wait(message("step.domain-newer", held=domain.generation, wanted=desired.generation)),)
+    if power_off := urgent_power_off(desired, observed):
+        return (power_off, Done())
+    if obstacle := domain and _obstacle(desired, domain):
+        return (Wait(obstacle),)
     if desired.deletion:
         return _plan_deletion(desired, observed)
     if desired.adopted:
@@ -160,6 +159,40 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     if desired.power == "off":
         return (*steps, *_plan_stopped(desired, observed))
     return (*steps, *_plan_running(desired, observed))
+
+
+def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+    """The power-off that comes before every other step, since those may wait for a QEMU that does not answer."""
+    domain = observed.domain
+    if domain is None or domain.generation > desired.generation:
+        return None
+    if not (is_hung(domain) or (domain.managed and _has_guest(domain))):
+        return None
+    if desired.deletion:  # otherwise the power-off is the first step of the deletion
+        return PowerOff("it is being deleted") if is_hung(domain) else None
+    if desired.power == "off":
+        return _forced_stop(desired, observed)
+    is_reset = desired.reboot_force and _reboot_is_due(desired, domain) and not _is_expired(desired, observed)
+    return PowerOff("it is reset") if is_reset and is_hung(domain) else None
+
+
+def _forced_stop(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+    if desired.stop_mode == "force":
+        return PowerOff("a user has requested it")
+    if desired.stop_deadline_ms and observed.now_ms >= desired.stop_deadline_ms:
+        return PowerOff("the guest did not shut down in time")
+    return None
+
+
+def _obstacle(desired: DesiredVm, domain: ObservedDomain) -> Message | None:
+    """The message of a VM whose domain cannot be changed now."""
+    if domain.power is PowerState.UNKNOWN or is_hung(domain):
+        return message("step.unreadable", why=domain.reason or "no state")
+    if not domain.managed and not desired.adopted:
+        return message("step.domain-foreign", id=desired.id)
+    if domain.generation > desired.generation:
+        return message("step.domain-newer", held=domain.generation, wanted=desired.generation)
+    return None
 
 
 def _pending_image(desired: DesiredVm, observed: ObservedVm) -> Message | None:
@@ -305,10 +338,8 @@ def _plan_stopped(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 
 
 def _plan_shutdown(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
-    if desired.stop_mode == "force":
-        return (PowerOff("a user has requested it"), Done())
-    if desired.stop_deadline_ms and observed.now_ms >= desired.stop_deadline_ms:
-        return (PowerOff("the guest did not shut down in time"), Done())
+    if power_off := _forced_stop(desired, observed):
+        return (power_off, Done())
     is_expired = _is_expired(desired, observed)
     if observed.shutdown_sent_ms is not None:
         repeat_ms = 0 if is_expired else observed.shutdown_sent_ms + SHUTDOWN_INTERVAL_MS

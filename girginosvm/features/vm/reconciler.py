@@ -9,20 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import HostError, Problem, Unavailable
+from girginosvm.core.errors import Problem, Unavailable
 from girginosvm.core.host_types import ObservedDomain, PowerState
-from girginosvm.core.pool_paths import pool_kind
-from girginosvm.core.units import MIB
+from girginosvm.core.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.features.context import NodeContext
 from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.host_state import HostState, observe_host, pools_in_use
 from girginosvm.features.vm.load_desired import desired_generation, desired_vms, moving_vms
 from girginosvm.features.vm.report_diff import build_report, has_changed
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm, split_report
@@ -36,23 +35,11 @@ from girginosvm.features.work_queue import WorkQueue
 _LOG_ROTATION_MS: Final = 10_000
 # An incident is reported before it is repaired, so that the event log has both. Without a quorum this is the limit.
 _FIRST_REPORT_TIMEOUT_S: Final = 3.0
-# With less free space a guest that a full disk has paused would be paused again at once.
-_MIN_FREE_BYTES: Final = 64 * MIB
 # Seconds until a waiting VM is planned again: at most and at least.
 _MAX_WAIT_S: Final = 5.0
 _MIN_WAIT_S: Final = 0.2
 _UNMANAGED: Final = "unmanaged"
 _ENDS_GUEST: Final = (plans.Shutdown, plans.PowerOff, plans.Reboot, plans.Undefine, plans.RemoveFiles)
-
-
-class _HostState(msgspec.Struct, frozen=True):
-    """What the host has, observed once for all VMs."""
-
-    domains: dict[str, ObservedDomain]
-    volumes: frozenset[str]
-    bridges: frozenset[str]
-    filtered_taps: frozenset[str]
-    full_pools: frozenset[str]  # without free space; checked for the disks of paused guests only
 
 
 class _LocalState(msgspec.Struct):
@@ -74,10 +61,8 @@ class _LocalState(msgspec.Struct):
     report_generation: int = 0  # the generation that the last report was sent for
 
 
-def _pools(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
-    """The pools that the guest writes to, by path. A disk outside all pools counts with its directory."""
-    pools = {disk.path: disk.pool for disk in vm.disks}
-    return {pools.get(disk.path) or os.path.dirname(disk.path) for disk in domain.disks if not disk.read_only}
+def _power_off_subject(vm: DesiredVm) -> str:
+    return f"{vm.id} power-off"
 
 
 def _seed_inputs(vm: DesiredVm) -> object:
@@ -131,59 +116,35 @@ class VmReconciler:
         self._generations = {vm.id: vm.generation for vm in vms}
         for deleted in self._local_states.keys() - self._generations.keys() - active:
             del self._local_states[deleted]
-        # Only the migration acts on a VM that is leaving. Its state is reported again when the migration has ended.
-        waits = [self._reconcile_vm(vm, host, queue, is_active=vm.id in active) for vm in vms if vm.id not in leaving]
+        waits = [self._reconcile_vm(vm, host, queue, active, is_leaving=vm.id in leaving) for vm in vms]
         return min((wait_s for wait_s in waits if wait_s is not None), default=None)
 
-    def _reconcile_vm(self, vm: DesiredVm, host: _HostState, queue: WorkQueue, *, is_active: bool) -> float | None:
+    def _reconcile_vm(
+        self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str], *, is_leaving: bool
+    ) -> float | None:
         """Start or cancel the task of one VM. A bug here does not stop the work on the others."""
         try:
+            domain = host.domains.get(vm.id)
+            is_active = not active.isdisjoint((vm.id, _power_off_subject(vm)))
+            if is_leaving or is_active or vm.task is not None:
+                self._report_responsiveness(vm, domain, queue)
+            if is_leaving:  # only the migration acts on it, and its state is reported again when that has ended
+                return None
+            if is_hung(domain):
+                return self._handle_hung_vm(vm, host, queue, active)
             return self._cancel_outdated_task(vm, queue) if is_active else self._start_task(vm, host, queue)
         except Exception as error:
             self._context.log.error("vm.bug", vm=vm.name, detail=repr(error))
             return None
 
-    async def _observe(self, vms: tuple[DesiredVm, ...]) -> _HostState:
+    async def _observe(self, vms: tuple[DesiredVm, ...]) -> HostState:
         host = self._context.host
         if not self._acceleration_known:
             self._step_runner.acceleration = (await host.facts.observe()).acceleration
             self._acceleration_known = True
-        domains = {domain.id: domain for domain in await host.domains.observe()}
-        volumes: set[str] = set()
-        replicated = {vm.id: [disk.path for disk in vm.disks if disk.is_replicated] for vm in vms}
-        for domain in domains.values():  # DRBD lets only the primary open a disk, so it need not be asked
-            paths = replicated.get(domain.id, ())
-            if domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
-                volumes.update(replicated.pop(domain.id, ()))
-        if any(replicated.values()):
-            with contextlib.suppress(HostError):  # VMs wait for their disks, and their reconciler reports the reason
-                writable = {replica.vm for replica in await host.replicas.observe() if replica.primary}
-                volumes |= {path for vm, paths in replicated.items() if vm in writable for path in paths}
-        files = {disk.path for vm in vms for disk in vm.disks if not disk.is_replicated}
-        for directory in sorted({os.path.dirname(path) for path in files}):
-            with contextlib.suppress(HostError):  # the step that creates a volume there reports the reason
-                volumes |= {volume.path for volume in await host.volumes.observe(directory)}
-        bridges: frozenset[str] = frozenset()
-        filtered_taps: frozenset[str] = frozenset()
-        with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
-            bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
-            filtered_taps = plans.current_taps(vms, await host.filter.observe())
-        full_pools = await self._full_pools(vms, domains)
-        return _HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools)
+        return await observe_host(host, vms)
 
-    async def _full_pools(self, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain]) -> frozenset[str]:
-        """The pools without free space that have disks of guests which a full disk has paused. Thick volumes have all
-        their space from the beginning."""
-        paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == "ioerror"]
-        full = set()
-        for pool in sorted(set().union(*(_pools(vm, domains[vm.id]) for vm in paused))):
-            facts = await self._context.host.volumes.facts(pool)
-            is_full = facts.free_bytes < min(_MIN_FREE_BYTES, facts.capacity_bytes // 20)
-            if is_full and pool_kind(pool) != "lvm":
-                full.add(pool)
-        return frozenset(full)
-
-    def _report_unmanaged(self, known: set[str] | frozenset[str], host: _HostState, queue: WorkQueue) -> None:
+    def _report_unmanaged(self, known: set[str] | frozenset[str], host: HostState, queue: WorkQueue) -> None:
         """Report the domains that the cluster does not have on this node, with girginosvm's metadata or without. They
         are listed, and never started or stopped."""
         domains = tuple(domain for domain in host.domains.values() if domain.id not in known)
@@ -198,7 +159,7 @@ class VmReconciler:
             await self._context.propose(report)
         self._reported_unmanaged = encoded
 
-    def _rotate_serial_logs(self, vms: tuple[DesiredVm, ...], host: _HostState) -> None:
+    def _rotate_serial_logs(self, vms: tuple[DesiredVm, ...], host: HostState) -> None:
         if not self._next_log_rotation_ms:  # logs of deleted VMs that earlier releases, or a crash, have left
             with contextlib.suppress(OSError):
                 remove_orphaned_logs(self._context.serial_log_path("").parent, {*host.domains, *(vm.id for vm in vms)})
@@ -207,6 +168,25 @@ class VmReconciler:
                 if rotate(self._context.serial_log_path(vm.id)):
                     self._context.log.info("serial.rotated", vm=vm.name)
 
+    def _report_responsiveness(self, vm: DesiredVm, domain: ObservedDomain | None, queue: WorkQueue) -> None:
+        """Report that a VM has begun or ceased to hang, while other work on it keeps the usual reports back."""
+        is_here = domain is not None and domain.reason != "migrated"
+        if is_here and is_hung(domain) != (vm.reported_reason == NOT_RESPONDING):
+            self._report_if_changed(vm, queue, build_report(vm, domain, node=self._context.node))
+
+    def _handle_hung_vm(self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str]) -> float:
+        """Power a hung VM off if that is requested, and otherwise only report it. Returns the seconds until the next
+        check. The power-off runs beside a step or task that waits for QEMU, which ends when QEMU does."""
+        observed, subject = self._observed_vm(vm, self._local_state(vm), host), _power_off_subject(vm)
+        power_off = plans.urgent_power_off(vm, observed)
+        if power_off is None:
+            self._report_if_changed(vm, queue, build_report(vm, observed.domain, node=self._context.node))
+        elif subject not in active:
+            queue.submit(subject, partial(self._run_steps, vm, observed.domain, (power_off, plans.Done())))
+        if queue.is_backing_off(vm.id):  # what has failed is tried again as soon as QEMU answers or has ended
+            queue.cancel(vm.id)
+        return _MAX_WAIT_S
+
     def _cancel_outdated_task(self, vm: DesiredVm, queue: WorkQueue) -> float | None:
         """Cancel the task of an active VM if it is no longer needed. Returns the seconds until the next check."""
         stop_in_s = None
@@ -214,6 +194,8 @@ class VmReconciler:
             stop_in_s = (vm.stop_deadline_ms - self._context.log_clock.now_ms()) / 1000
         deadline_passed = stop_in_s is not None and stop_in_s <= 0
         state = self._local_state(vm)
+        if queue.is_backing_off(_power_off_subject(vm)):  # QEMU has ended after all
+            queue.cancel(_power_off_subject(vm))
         if queue.is_backing_off(vm.id):
             is_outdated = state.task_generation != vm.generation
         elif isinstance(state.cancellable_step, plans.EnsureVolume):
@@ -222,9 +204,10 @@ class VmReconciler:
             is_outdated = state.cancellable_step is not None and deadline_passed  # a power-off has passed at once
         if is_outdated:
             queue.cancel(vm.id)
-        return None if stop_in_s is None or deadline_passed else max(_MIN_WAIT_S, stop_in_s)
+        # No event says that QEMU has begun to hang.
+        return _MAX_WAIT_S if stop_in_s is None or deadline_passed else max(_MIN_WAIT_S, min(stop_in_s, _MAX_WAIT_S))
 
-    def _start_task(self, vm: DesiredVm, host: _HostState, queue: WorkQueue) -> float | None:
+    def _start_task(self, vm: DesiredVm, host: HostState, queue: WorkQueue) -> float | None:
         """Start the steps that a VM needs, or report its state. Returns the seconds until the next check."""
         state = self._local_state(vm)
         observed = self._observed_vm(vm, state, host)
@@ -259,12 +242,12 @@ class VmReconciler:
             return max(_MIN_WAIT_S, min(left_s, _MAX_WAIT_S))
         return None
 
-    def _observed_vm(self, vm: DesiredVm, state: _LocalState, host: _HostState) -> plans.ObservedVm:
+    def _observed_vm(self, vm: DesiredVm, state: _LocalState, host: HostState) -> plans.ObservedVm:
         """Combine what the host shows with what this process knows."""
         domain = host.domains.get(vm.id)
         state.task_generation = vm.generation
         state.was_running = state.was_running or (domain is not None and domain.power is PowerState.RUNNING)
-        pools = _pools(vm, domain) if domain else set()
+        pools = pools_in_use(vm, domain) if domain else set()
         return plans.ObservedVm(
             domain=domain,
             volumes=host.volumes,

@@ -6,13 +6,16 @@ from typing import Final
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.hung_domains import is_hung, not_responding
 from girginosvm.core.messages import message
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.plan import guest_lacks
 from girginosvm.features.vm.reports import ReportVm
 
 # After these errors the request is still pending: the host has not refused it.
-TRANSIENT_ERRORS: Final = frozenset({"libvirt-timeout", "libvirt-unreachable", "program-timeout", "start-unsure"})
+TRANSIENT_ERRORS: Final = frozenset(
+    {"libvirt-timeout", "libvirt-unreachable", "program-timeout", "start-unsure", "vm-not-responding"}
+)
 
 
 def build_report(
@@ -27,6 +30,8 @@ def build_report(
 ) -> ReportVm:
     """Describe a VM as it was observed. ``observed_generation`` is the generation that this observation has confirmed;
     0 keeps the reported one. A problem ends the VM's operation as failed, except a transient one."""
+    if problem is None and is_hung(domain):
+        problem = not_responding(vm.name)
     is_transient = problem is not None and problem.code in TRANSIENT_ERRORS
     if problem is not None and is_transient:
         step = message("step.again", why=problem.detail).stored_text

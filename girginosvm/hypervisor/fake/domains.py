@@ -19,6 +19,7 @@ from girginosvm.core.host_types import (
     ObservedNic,
     PowerState,
 )
+from girginosvm.core.hung_domains import NOT_RESPONDING, not_responding
 from girginosvm.core.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -59,6 +60,7 @@ class _Record(msgspec.Struct):
     reason: str = ""
     power: PowerState = PowerState.STOPPED
     serial_log: str = ""
+    is_hung: bool = False
 
     def observed(self) -> ObservedDomain:
         """Return the running definition with the metadata of the persistent one."""
@@ -69,12 +71,12 @@ class _Record(msgspec.Struct):
             epoch=self.defined.epoch,
             reboot_count=self.defined.reboot_count,
             power=self.power,
-            reason=self.reason,
+            reason=NOT_RESPONDING if self.is_hung else self.reason,
             agent_connected=self.live is not None,
         )
 
     def stop(self, power: PowerState, reason: str) -> None:
-        self.live, self.power, self.reason = None, power, reason
+        self.live, self.power, self.reason, self.is_hung = None, power, reason, False
 
     def boot(self) -> None:
         self.live, self.power, self.reason = self.defined, PowerState.RUNNING, "booted"
@@ -134,6 +136,7 @@ class FakeDomains:
     async def shutdown(self, vm: str, *, generation: int) -> str:
         """Shut the VM down. Its guest agent always answers."""
         await self._state.apply_faults("domains.shutdown")
+        self.require_responding(vm)
         return "agent" if self._stop(vm, generation, "shutdown") else ""
 
     async def power_off(self, vm: str, *, generation: int) -> None:
@@ -185,6 +188,7 @@ class FakeDomains:
     async def guest_addresses(self, vm: str) -> dict[str, tuple[str, ...]]:
         """Tests can write the section ``guest_addresses``."""
         await self._state.apply_faults("domains.guest_addresses")
+        self.require_responding(vm)
         return {mac: tuple(addresses) for mac, addresses in self._state.section("guest_addresses").get(vm, {}).items()}
 
     async def disk_sizes(self, vm: str) -> dict[str, int]:
@@ -239,6 +243,10 @@ class FakeDomains:
         record = _lookup(self._state.section("domains"), vm)
         return record is not None and record.live is not None
 
+    def require_responding(self, vm: str) -> None:
+        """Raise HostError ``vm-not-responding`` if the VM's QEMU hangs."""
+        _lookup(self._state.section("domains"), vm)
+
     def require_running(self, vm: str) -> None:
         """Raise HostError ``domain-off``."""
         if not self.has_guest(vm):
@@ -276,7 +284,7 @@ class FakeDomains:
     def kill(self, vm: str, *, power: PowerState = PowerState.STOPPED, reason: str = "destroyed") -> None:
         """End QEMU from outside."""
         with self._state.edit("domains") as domains:
-            record = _require_domain(domains, vm)
+            record = _decode(domains[vm])
             record.stop(power, reason)
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "stopped")
@@ -289,9 +297,14 @@ class FakeDomains:
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "suspended")
 
+    def hang(self, vm: str, *, is_hung: bool = True) -> None:
+        """Let the QEMU of a running VM stop answering, or answer again. As on a real host, there is no event."""
+        with self._state.edit("domains") as domains:
+            domains[vm]["is_hung"] = is_hung
+
     def _stop(self, vm: str, generation: int, reason: str) -> bool:
         with self._state.edit("domains") as domains:
-            record = _lookup(domains, vm)
+            record = _lookup_even_if_hung(domains, vm)
             if record is not None:
                 _require_managed(record, generation)
             if record is None or record.live is None:
@@ -315,8 +328,15 @@ def _decode(record: Any) -> _Record:
     return msgspec.convert(record, _Record)
 
 
-def _lookup(domains: dict[str, Any], vm: str) -> _Record | None:
+def _lookup_even_if_hung(domains: dict[str, Any], vm: str) -> _Record | None:
     return _decode(domains[vm]) if vm in domains else None
+
+
+def _lookup(domains: dict[str, Any], vm: str) -> _Record | None:
+    record = _lookup_even_if_hung(domains, vm)
+    if record is not None and record.is_hung:
+        raise not_responding(record.defined.name)
+    return record
 
 
 def _require_domain(domains: dict[str, Any], vm: str) -> _Record:

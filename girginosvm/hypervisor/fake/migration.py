@@ -97,6 +97,7 @@ class FakeMigrations:
         if domain is None or domain.power is not PowerState.RUNNING:
             raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
         await self._state.apply_faults("migrations.send")
+        self._domains.require_responding(spec.vm)
         disks = tuple(msgspec.structs.replace(disk, path=spec.disks.get(disk.path, disk.path)) for disk in domain.disks)
         try:
             reader, writer = await asyncio.open_unix_connection(self.sockets(spec.vm, is_target=False)["libvirt"])
@@ -119,10 +120,12 @@ class FakeMigrations:
 
     async def progress(self, vm: str) -> int | None:
         """See ``Migrations``."""
+        self._domains.require_responding(vm)
         return 50 if vm in self._running else None
 
     async def cancel(self, vm: str) -> None:
         """See ``Migrations``."""
+        self._domains.require_responding(vm)
         if vm in self._running:
             self._running[vm].cancel()
         else:

@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DiskSpec, DomainSpec, PowerState
+from girginosvm.core.hung_domains import is_hung
 from girginosvm.core.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -31,12 +32,14 @@ class FakeDevices:
     async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
         """See ``Devices``."""
         await self._state.apply_faults("devices.grow_disk")
+        self._domains.require_responding(vm)
         with self._state.edit("volumes") as volumes:
             volumes[disk.path] = max(volumes[disk.path], size_bytes)
 
     async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
         """The section ``avoided_cpus`` has them by VM."""
         await self._state.apply_faults("devices.avoid_cpus")
+        self._domains.require_responding(vm)
         if sorted(cpus) != self._state.section("avoided_cpus").get(vm, []):
             with self._state.edit("avoided_cpus") as avoided:
                 avoided[vm] = sorted(cpus)
@@ -52,6 +55,7 @@ class FakeSnapshots:
     async def create(self, spec: SnapshotSpec) -> Consistency:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.create")
+        self._domains.require_responding(spec.vm)
         if spec.memory_path:
             self._domains.require_running(spec.vm)
         contents = self._state.section("contents")
@@ -62,10 +66,12 @@ class FakeSnapshots:
     async def resume_guest(self, vm: str) -> None:
         """``create`` is one step here, and leaves nothing frozen."""
         await self._state.apply_faults("snapshots.resume_guest")
+        self._domains.require_responding(vm)
 
     async def revert(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.revert")
+        self._domains.require_responding(spec.vm)
         snapshot = self._state.section("snapshots").get(spec.id)
         if snapshot is None:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {spec.disks[0].path}")
@@ -78,6 +84,7 @@ class FakeSnapshots:
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.delete")
+        self._domains.require_responding(spec.vm)
         with self._state.edit("snapshots") as snapshots:
             snapshots.pop(spec.id, None)
 
@@ -140,7 +147,7 @@ class FakeUsage:
         """See ``Usage``."""
         counters, now_ms = {"": read_host_counters()}, time.monotonic_ns() // 10**6
         for domain in await self._domains.observe():
-            if domain.power is PowerState.RUNNING:
+            if domain.power is PowerState.RUNNING and not is_hung(domain):
                 percent = 1 + zlib.crc32(domain.id.encode()) % 50
                 counters[domain.id] = Counters(
                     cpus=domain.vcpu,

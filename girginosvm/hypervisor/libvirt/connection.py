@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Callable
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -25,6 +26,11 @@ AnswerT = TypeVar("AnswerT")
 # keep-alive messages too, and the connection is lost. A request counts until libvirt has finished it, also when its
 # caller was cancelled.
 _MAX_CALLS: Final = 4
+# When all of these calls have lasted this long, others get connections of their own. libvirtd has 20 threads for all.
+_STALLED_AFTER_S: Final = 2.0
+_MAX_SPARE_CALLS: Final = 8
+# How long ``first_answer`` waits before each further attempt.
+_ATTEMPT_PAUSES_S: Final = (3.0, 6.0)
 _WORKERS: Final = _MAX_CALLS + 2  # one opens the connection, one closes it
 _KEEPALIVE_S: Final = 5
 _KEEPALIVE_COUNT: Final = 3
@@ -68,6 +74,24 @@ def to_problem(error: libvirt.libvirtError, action: str) -> HostError:
     return HostError(code, f"{action}: {text}")
 
 
+async def first_answer(ask: Callable[[], Coroutine[Any, Any, AnswerT]]) -> AnswerT:
+    """Ask a question about all domains, and again while the answer is late. Return the answer that comes first.
+
+    An attempt gets stuck at a QEMU that has only just begun to hang. The next one sees that it is busy."""
+    attempts: list[asyncio.Task[AnswerT]] = []
+    try:
+        for pause_s in (*_ATTEMPT_PAUSES_S, None):
+            attempts.append(asyncio.create_task(ask()))
+            done, _ = await asyncio.wait(attempts, timeout=pause_s, return_when=asyncio.FIRST_COMPLETED)
+            if done:
+                break
+        return done.pop().result()
+    finally:
+        for attempt in attempts:
+            attempt.cancel()
+        await asyncio.gather(*attempts, return_exceptions=True)
+
+
 class LibvirtConnection:
     """Created outside of any event loop, used in one. The first call opens the connection."""
 
@@ -82,6 +106,8 @@ class LibvirtConnection:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closed = False
         self._free_calls = asyncio.Semaphore(_MAX_CALLS)
+        self._spare_calls = asyncio.Semaphore(_MAX_SPARE_CALLS)
+        self._last_call_s = 0.0  # when the newest call on this connection began
         # Domains whose QEMU was last ended by a signal, not by the guest.
         self.ended_by_host: set[str] = set()
 
@@ -99,20 +125,20 @@ class LibvirtConnection:
         libvirt hangs or the caller is cancelled."""
         try:
             async with asyncio.timeout(timeout_s):
-                await self._free_calls.acquire()
+                slots = await self._take_slot()
         except TimeoutError as error:
             on_finished()
-            raise HostError(
-                "libvirt-timeout", f"{action}: {_MAX_CALLS} earlier libvirt calls have not finished"
-            ) from error
+            raise HostError("libvirt-timeout", f"{action}: too many earlier libvirt calls have not finished") from error
         except BaseException:
             on_finished()
             raise
 
         def release() -> None:
-            self._free_calls.release()
+            slots.release()
             on_finished()
 
+        if slots is self._spare_calls:
+            return await self.call_separately(action, work, timeout_s=timeout_s, on_finished=release)
         try:
             connection = await self._open(action)
         except BaseException:
@@ -126,7 +152,27 @@ class LibvirtConnection:
                 raise HostError("libvirt-unreachable", f"{action}: {error.get_error_message()}") from error
             raise to_problem(error, action) from error
 
-    async def call_separately(self, action: str, work: Callable[[Any], AnswerT], *, timeout_s: float = 30) -> AnswerT:
+    async def _take_slot(self) -> asyncio.Semaphore:
+        """Wait for the turn of a call, and return the semaphore that it has acquired."""
+        while True:
+            is_stalled = self._free_calls.locked() and time.monotonic() - self._last_call_s >= _STALLED_AFTER_S
+            if is_stalled and not self._spare_calls.locked():
+                await self._spare_calls.acquire()
+                return self._spare_calls
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_STALLED_AFTER_S):
+                    await self._free_calls.acquire()
+                self._last_call_s = time.monotonic()
+                return self._free_calls
+
+    async def call_separately(
+        self,
+        action: str,
+        work: Callable[[Any], AnswerT],
+        *,
+        timeout_s: float = 30,
+        on_finished: Callable[[], None] = _no_callback,
+    ) -> AnswerT:
         """Like ``call``, on a new connection and in a new thread, so that no other call that hangs delays it."""
 
         def run() -> AnswerT:
@@ -138,9 +184,12 @@ class LibvirtConnection:
                 connection.close()
 
         pool = ThreadPoolExecutor(1, thread_name_prefix="libvirt-separate")
+        self._loop = asyncio.get_running_loop()
+        call = pool.submit(run)
+        call.add_done_callback(lambda _: self._in_event_loop(on_finished))
         try:
             async with asyncio.timeout(timeout_s):
-                return await asyncio.wrap_future(pool.submit(run))
+                return await asyncio.wrap_future(call)
         except TimeoutError as error:
             raise HostError("libvirt-timeout", f"{action}: libvirt did not answer within {timeout_s:g} s") from error
         except libvirt.libvirtError as error:

@@ -6,22 +6,20 @@ import asyncio
 import contextlib
 import os
 import shutil
-import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from pathlib import Path
 from typing import Any, Final
-from xml.etree import ElementTree as ET
 
 import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
-from girginosvm.core.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.disk_switch import require_defined_disks
-from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
+from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection, first_answer
+from girginosvm.hypervisor.libvirt.domain_list import list_domains
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     domain_xml,
@@ -31,8 +29,10 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
     parse_domain,
     sockets_and_logs,
 )
+from girginosvm.hypervisor.libvirt.hung_qemu import kill_if_hung
 from girginosvm.hypervisor.libvirt.managed_domains import (
     find_domain,
+    look_up_domain,
     metadata_of,
     require_domain,
     require_managed,
@@ -45,8 +45,6 @@ _START_TIMEOUT_S: Final = 120
 # libvirt waits 5 s for the guest agent's first answer, then up to 60 s for one that stops answering.
 _GUEST_REQUEST_TIMEOUT_S: Final = 40
 _CALL_TIMEOUT_S: Final = 30
-# The longest time from the first guest that a host shuts down to the host's next boot.
-_MAX_HOST_REBOOT_S: Final = 600
 _TPM_DIRECTORY: Final = Path("/var/lib/libvirt/swtpm")
 
 
@@ -63,7 +61,9 @@ class LibvirtDomains:
     async def observe(self) -> tuple[ObservedDomain, ...]:
         """Return all domains, managed or not, ordered by id."""
         ended_by_host = self._connection.ended_by_host
-        return await self._observer.call("listing domains", lambda connection: _observe(connection, ended_by_host))
+        return await first_answer(
+            lambda: self._observer.call("listing domains", lambda connection: list_domains(connection, ended_by_host))
+        )
 
     async def define(self, spec: DomainSpec) -> None:
         """Make the persistent definition equal to ``spec``. A running VM uses it from its next start on."""
@@ -89,8 +89,9 @@ class LibvirtDomains:
 
     async def power_off(self, vm: str, *, generation: int) -> None:
         """Turn the VM off at once. This does not wait for other calls, since it has to end a VM that hangs."""
+        ended_by_host = self._connection.ended_by_host
         await self._connection.call_separately(
-            f"powering off {vm}", lambda connection: _power_off(connection, vm, generation)
+            f"powering off {vm}", lambda connection: _power_off(connection, vm, generation, ended_by_host)
         )
 
     async def reboot(self, vm: str, *, generation: int, count: int, force: bool = False) -> str:
@@ -143,67 +144,6 @@ class LibvirtDomains:
 
 
 # The functions below run in threads of the connection. libvirt-python has no types, so domains are ``Any``.
-
-
-def _observe(connection: Any, ended_by_host: Collection[str] = ()) -> tuple[ObservedDomain, ...]:
-    domains = []
-    for domain in connection.listAllDomains(0):
-        if domain.UUIDString() == SELFTEST_VM:  # must not be reported to the cluster as an unmanaged VM
-            continue
-        try:
-            domains.append(_to_observed_domain(domain, ended_by_host))
-        except libvirt.libvirtError as error:
-            if not connection.isAlive():
-                raise
-            if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:  # deleted since it was listed
-                domains.append(_undescribed_domain(domain, error))
-        except (ET.ParseError, ValueError) as error:
-            domains.append(_undescribed_domain(domain, error))
-    return tuple(sorted(domains, key=lambda domain: domain.id))
-
-
-def _undescribed_domain(domain: Any, error: Exception) -> ObservedDomain:
-    """A domain that libvirt does not describe, or whose XML we cannot read, is listed without details."""
-    reason = " ".join(str(error).split())[:200]
-    return ObservedDomain(
-        id=domain.UUIDString(), name=domain.name(), managed=False, power=PowerState.UNKNOWN, reason=reason
-    )
-
-
-def _to_observed_domain(domain: Any, ended_by_host: Collection[str]) -> ObservedDomain:
-    power, reason = to_power_state(*domain.state())
-    text = domain.XMLDesc(0)
-    observed = parse_domain(text, power=power, reason=reason, persistent=bool(domain.isPersistent()))
-    if power is PowerState.STOPPED and reason == "shutdown" and observed.id in ended_by_host:
-        return msgspec.structs.replace(observed, reason="destroyed")  # QEMU was killed from outside
-    if not observed.managed or (power is not PowerState.STOPPED and " ended=" not in text):
-        return observed
-    return _restore_stop_reason(domain, observed)
-
-
-def _restore_stop_reason(domain: Any, observed: ObservedDomain) -> ObservedDomain:
-    """libvirt forgets why a domain is off when libvirtd restarts. So a shutdown by the guest is kept in our
-    metadata."""
-    metadata = metadata_of(domain)
-    if metadata is None:
-        return observed
-    by_guest = observed.power is PowerState.STOPPED and observed.reason == "shutdown"
-    if by_guest != bool(metadata.ended) and observed.reason:
-        write_metadata(domain, msgspec.structs.replace(metadata, ended=int(time.time()) if by_guest else 0))
-    elif (
-        not observed.reason
-        and observed.power is PowerState.STOPPED
-        and metadata.ended
-        and not _host_rebooted_after(metadata.ended)
-    ):
-        return msgspec.structs.replace(observed, reason="shutdown")
-    return observed
-
-
-def _host_rebooted_after(ended: int) -> bool:
-    """Whether the host booted soon after this time. Then the VM was shut down with the host and should run again."""
-    boot_time = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
-    return ended <= boot_time < ended + _MAX_HOST_REBOOT_S
 
 
 def _disk_sizes(connection: Any, vm: str) -> dict[str, int]:
@@ -309,16 +249,24 @@ def _shutdown(connection: Any, vm: str, generation: int) -> str:
     )
 
 
-def _power_off(connection: Any, vm: str, generation: int) -> None:
-    domain = find_domain(connection, vm)
+def _power_off(connection: Any, vm: str, generation: int, ended_by_host: set[str]) -> None:
+    domain = look_up_domain(connection, vm)
     if domain is None:
         return
     require_managed(domain, generation)
+    if domain.isActive():
+        ended_by_host.add(vm)  # libvirt takes a QEMU that was killed for one that has crashed
+        end_guest(domain)
+
+
+def end_guest(domain: Any) -> None:
+    """End the QEMU of a domain at once, also one that hangs."""
+    kill_if_hung(domain)
     try:
-        if domain.isActive():
-            domain.destroy()
-    except libvirt.libvirtError:
-        if domain.isActive():  # not ended meanwhile
+        domain.destroy()
+    except libvirt.libvirtError as error:
+        has_ended = error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN or not domain.isActive()
+        if not has_ended:
             raise
 
 

@@ -11,6 +11,7 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError, PreconditionFailed
+from girginosvm.core.hung_domains import not_responding
 from girginosvm.hypervisor.libvirt.domain_xml import (
     METADATA_KEY,
     METADATA_URI,
@@ -18,16 +19,26 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
     metadata_text,
     read_metadata,
 )
+from girginosvm.hypervisor.libvirt.hung_qemu import is_hung
 
 
-def find_domain(connection: Any, vm: str) -> Any | None:
-    """Return the domain with this id, None when there is none."""
+def look_up_domain(connection: Any, vm: str) -> Any | None:
+    """Return the domain with this id, also one that hangs, or None when there is none."""
     try:
         return connection.lookupByUUIDString(vm)
     except libvirt.libvirtError as error:
         if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
             return None
         raise
+
+
+def find_domain(connection: Any, vm: str) -> Any | None:
+    """Return the domain with this id, or None when there is none. Raises HostError ``vm-not-responding`` for one that
+    hangs, since further calls for it would only occupy threads here and in libvirt."""
+    domain = look_up_domain(connection, vm)
+    if domain is not None and is_hung(domain):
+        raise not_responding(domain.name())
+    return domain
 
 
 def require_domain(connection: Any, vm: str) -> Any:

@@ -21,8 +21,8 @@ from girginosvm.core.pool_paths import format_of
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
-from girginosvm.hypervisor.libvirt.domains import create_directories, remove_tpm_state
-from girginosvm.hypervisor.libvirt.managed_domains import find_domain
+from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, remove_tpm_state
+from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 
@@ -226,7 +226,7 @@ def _cancel(connection: Any, vm: str) -> None:
 
 
 def _discard(connection: Any, vm: str, generation: int) -> None:
-    domain = find_domain(connection, vm)
+    domain = look_up_domain(connection, vm)
     if domain is None:
         return
     power, reason = to_power_state(*domain.state())
@@ -237,7 +237,7 @@ def _discard(connection: Any, vm: str, generation: int) -> None:
         raise HostError("domain-running", f"cannot remove {domain.name()} from libvirt: it is running ({reason})")
     is_persistent = domain.isPersistent()  # first: one that has not arrived completely is gone with its process
     if domain.isActive():
-        domain.destroy()
+        end_guest(domain)
     if is_persistent:
         remove_tpm_state(domain)
         flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA

@@ -9,7 +9,7 @@ import libvirt
 from girginosvm.core.selftest_names import SELFTEST_VM
 from girginosvm.core.vm_types import Counters
 from girginosvm.hypervisor.host_counters import read_host_counters
-from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 
 _GROUPS: Final = (
     libvirt.VIR_DOMAIN_STATS_CPU_TOTAL
@@ -28,8 +28,8 @@ class LibvirtUsage:
         self._connection = connection
 
     async def read(self) -> dict[str, Counters]:
-        """See ``Usage``. On its own connection: a QEMU that waits for its disk delays the answer."""
-        return await self._connection.call_separately("reading the load of the VMs", _read)
+        """See ``Usage``. Each attempt has its own connection, since the first to ask a hung QEMU never returns."""
+        return await first_answer(lambda: self._connection.call_separately("reading the load of the VMs", _read))
 
 
 def _read(connection: Any) -> dict[str, Counters]:

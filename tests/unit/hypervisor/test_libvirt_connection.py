@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import threading
+from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
@@ -12,28 +14,59 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import PowerState
-from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.domains import LibvirtDomains, _observe
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
+from girginosvm.hypervisor.libvirt.domain_list import list_domains
+from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 
 
-async def test_hanging_libvirt_calls_do_not_block_power_off() -> None:
-    link, done = LibvirtConnection("test:///default"), threading.Event()
+@pytest.fixture
+def answer() -> Iterator[threading.Event]:
+    """Calls that wait for this event hang until the test sets it, or ends."""
+    event = threading.Event()
+    yield event
+    event.set()
+
+
+async def hang_calls(link: LibvirtConnection, answer: threading.Event, count: int) -> None:
+    hanging = [link.call("hanging", lambda _: answer.wait(60), timeout_s=0.5) for _ in range(count)]
+    for error in await asyncio.gather(*hanging, return_exceptions=True):
+        assert "did not answer" in str(error)
+
+
+async def test_hanging_calls_block_neither_list_nor_power_off(
+    answer: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("girginosvm.hypervisor.libvirt.connection._STALLED_AFTER_S", 0.1)
+    link = LibvirtConnection("test:///default")
     domains = LibvirtDomains(link, look := LibvirtConnection("test:///default"))
     (found,) = [one for one in await domains.observe() if one.name == "test"]
-    hanging = [link.call("hanging", lambda _: done.wait(60), timeout_s=0.1) for _ in range(4)]
     try:
-        assert {type(one) for one in await asyncio.gather(*hanging, return_exceptions=True)} == {HostError}
-        with pytest.raises(HostError, match="4 earlier libvirt calls have not finished"):
-            await link.call("one more", lambda _: None, timeout_s=0.1)
+        await hang_calls(link, answer, 4)
+        assert await link.call("for another VM", lambda _: "answered") == "answered"
+        await hang_calls(link, answer, 8)
+        with pytest.raises(HostError, match="too many earlier libvirt calls have not finished"):
+            await link.call("one more", lambda _: None, timeout_s=0.3)
         assert found in await domains.observe()
         with pytest.raises(HostError, match="is an unmanaged VM"):  # it was looked at
             await domains.power_off(found.id, generation=1)
-        done.set()
+        answer.set()
         assert await link.call("one more", lambda _: "answered") == "answered"
     finally:
-        done.set()
         await link.close()
         await look.close()
+
+
+async def test_question_that_got_stuck_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("girginosvm.hypervisor.libvirt.connection._ATTEMPT_PAUSES_S", (0.01, 60))
+    attempts = itertools.count(1)
+
+    async def ask() -> int:
+        if (attempt := next(attempts)) == 1:
+            await asyncio.Event().wait()
+        return attempt
+
+    assert await first_answer(ask) == 2
+    assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
 def test_unreadable_domain_does_not_hide_others() -> None:
@@ -47,6 +80,7 @@ def test_unreadable_domain_does_not_hide_others() -> None:
             UUIDString=lambda: f"id{number}",
             name=lambda: f"d{number}",
             state=lambda: (1, 1),
+            controlInfo=lambda: (libvirt.VIR_DOMAIN_CONTROL_OK, 0, 0),
             isPersistent=lambda: 1,
             XMLDesc=described,
         )
@@ -59,5 +93,5 @@ def test_unreadable_domain_does_not_hide_others() -> None:
         domain(3, whole.replace("<name>", "<vcpu>many</vcpu><name>")),
     ]
     connection = SimpleNamespace(listAllDomains=lambda _: domains, isAlive=lambda: 1)
-    powers = [one.power for one in _observe(connection)]
+    powers = [one.power for one in list_domains(connection)]
     assert powers == [PowerState.RUNNING, PowerState.UNKNOWN, PowerState.UNKNOWN, PowerState.UNKNOWN]

@@ -86,6 +86,9 @@ async def test_adopted_vms_are_filtered_by_current_interface_names(host: Host) -
     host.engine.run(AdoptVm(vm=FOREIGN.id))
     await host.round()
     assert host.closed()["taps"] == ["vnet3"]
+    domains.add_domain(ObservedDomain(id=FOREIGN.id, name=FOREIGN.name, managed=False, power=PowerState.UNKNOWN))
+    await host.round()
+    assert host.closed()["taps"] == ["vnet3"]  # although libvirt does not describe the domain
 
 
 def problem(host: Host, name: str) -> str:

@@ -18,8 +18,9 @@ from girginosvm.features.storage.responses import RetainedDisk
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
+from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import NODE, Engine
-from tests.support.feature_reconciler import ReconcilerHarness
+from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import add_node, add_pool, create_cluster, create_vm
 
 
@@ -77,6 +78,20 @@ async def test_disk_in_use_by_another_vm_is_not_deleted(engine: Engine, tmp_path
         harness.run(DeleteDisk(disk=disk.id))
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM operation WHERE problem LIKE '%rescued%'"), "refused")
     assert [one.state for one in ListDisks().fetch(engine.reader).items] == ["retained"]
+
+
+async def test_no_disk_is_deleted_while_the_disks_of_a_domain_are_unknown(engine: Engine, tmp_path: Path) -> None:
+    engine.furnish()
+    harness, disk = ReconcilerHarness(engine, tmp_path), create_retained_disk(engine)
+    file = harness.context.host_path(disk.path)
+    with harness.host.state.edit("volumes") as volumes:
+        volumes[file] = GIB
+    domain = ObservedDomain(id="d", name="rescued", managed=False, power=PowerState.UNKNOWN)
+    FakeDomains(harness.host.state).add_domain(domain)
+    engine.run(DeleteDisk(disk=disk.id))
+    with pytest.raises(HostError, match="does not describe rescued"):
+        await run_round(StorageReconciler(harness.context))
+    assert file in harness.host.state.section("volumes")
 
 
 async def test_failed_deletion_can_be_requested_again(engine: Engine, tmp_path: Path) -> None:

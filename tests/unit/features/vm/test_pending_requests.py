@@ -142,7 +142,7 @@ async def test_returning_node_handles_old_requests(
             lambda: harness.row("SELECT 1 FROM vm v JOIN vm_found f ON f.generation = v.generation"), "quiet"
         )
     events = [what for _, who, what in harness.host.state.section("happened")["events"] if who == web]
-    assert events[-1] == ("stopped" if carried_out else "started") or not carried_out
+    assert [what for what in events if what != "defined"][-1] == ("stopped" if carried_out else "started")
     assert "rebooted" not in events
     assert ("stopped" in events) == carried_out
     assert engine.rows("SELECT node FROM vm") == [{"node": NODE}]

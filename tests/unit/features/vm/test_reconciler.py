@@ -115,7 +115,7 @@ async def test_power_off_does_not_wait_for_guest(harness: ReconcilerHarness) -> 
     await harness.wait_for(lambda: harness.host.state.waiting, "the guest to be asked")
     response = harness.run(StopVm(vm=vm, force=True))
     assert await harness.wait_for(lambda: finished_state(harness, response), "the stop") == "done"
-    assert events_of(harness, vm)[-1] == "stopped"
+    assert events_of(harness, vm)[-2:] == ["stopped", "defined"]
 
 
 async def test_stop_deadline_applies_during_shutdown(harness: ReconcilerHarness) -> None:

@@ -1,0 +1,95 @@
+"""Lists the domains of a host. No domain delays the list, and none is left out because it cannot be described.
+
+These functions run in threads of the connection. libvirt-python has no types, so domains are ``Any``.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from typing import Any, Final
+from xml.etree import ElementTree as ET
+
+import libvirt
+import msgspec
+
+from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.hung_domains import NOT_RESPONDING
+from girginosvm.hypervisor.libvirt import hung_qemu
+from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
+from girginosvm.hypervisor.libvirt.managed_domains import metadata_of, write_metadata
+from girginosvm.hypervisor.libvirt.states import to_power_state
+
+# The longest time from the first guest that a host shuts down to the host's next boot.
+_MAX_HOST_REBOOT_S: Final = 600
+# While a domain starts or arrives from another host, other calls wait for the end of that, also between its requests.
+_EXCLUSIVE_PAUSES: Final = ("starting up", "migration")
+
+
+def list_domains(connection: Any, ended_by_host: Collection[str] = ()) -> tuple[ObservedDomain, ...]:
+    """Return all domains, ordered by id. ``ended_by_host`` has the ids of those whose QEMU was ended by a signal."""
+    domains = []
+    for domain in connection.listAllDomains(0):
+        try:
+            domains.append(_observe(domain, ended_by_host))
+        except libvirt.libvirtError as error:
+            if not connection.isAlive():
+                raise
+            if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:  # deleted since it was listed
+                domains.append(_undescribed_domain(domain, str(error)))
+        except (ET.ParseError, ValueError) as error:
+            domains.append(_undescribed_domain(domain, str(error)))
+    return tuple(sorted(domains, key=lambda domain: domain.id))
+
+
+def _undescribed_domain(domain: Any, reason: str) -> ObservedDomain:
+    """A domain that libvirt does not describe, or whose XML we cannot read, is listed without details."""
+    reason = " ".join(reason.split())[:200]
+    return ObservedDomain(
+        id=domain.UUIDString(), name=domain.name(), managed=False, power=PowerState.UNKNOWN, reason=reason
+    )
+
+
+def _observe(domain: Any, ended_by_host: Collection[str]) -> ObservedDomain:
+    power, reason = to_power_state(*domain.state())
+    persistent = bool(domain.isPersistent())
+    is_exclusive = power is PowerState.PAUSED and reason in _EXCLUSIVE_PAUSES
+    if is_exclusive or (power is not PowerState.STOPPED and hung_qemu.is_busy(domain)):
+        is_hung = hung_qemu.is_hung(domain)
+        if saved := hung_qemu.saved_xml(domain):
+            return parse_domain(saved, power=power, reason=NOT_RESPONDING if is_hung else reason, persistent=persistent)
+        if is_hung:
+            return _undescribed_domain(domain, NOT_RESPONDING)
+    text = domain.XMLDesc(0)
+    observed = parse_domain(text, power=power, reason=reason, persistent=persistent)
+    has_ended = power is PowerState.CRASHED or (power is PowerState.STOPPED and reason == "shutdown")
+    if has_ended and observed.id in ended_by_host:
+        return msgspec.structs.replace(observed, power=PowerState.STOPPED, reason="destroyed")
+    if not observed.managed or (power is not PowerState.STOPPED and " ended=" not in text):
+        return observed
+    return _restore_stop_reason(domain, observed)
+
+
+def _restore_stop_reason(domain: Any, observed: ObservedDomain) -> ObservedDomain:
+    """libvirt forgets why a domain is off when libvirtd restarts. So a shutdown by the guest is kept in our
+    metadata."""
+    metadata = metadata_of(domain)
+    if metadata is None:
+        return observed
+    by_guest = observed.power is PowerState.STOPPED and observed.reason == "shutdown"
+    if by_guest != bool(metadata.ended) and observed.reason:
+        write_metadata(domain, msgspec.structs.replace(metadata, ended=int(time.time()) if by_guest else 0))
+    elif (
+        not observed.reason
+        and observed.power is PowerState.STOPPED
+        and metadata.ended
+        and not _host_rebooted_after(metadata.ended)
+    ):
+        return msgspec.structs.replace(observed, reason="shutdown")
+    return observed
+
+
+def _host_rebooted_after(ended: int) -> bool:
+    """Whether the host booted soon after this time. Then the VM was shut down with the host and should run again."""
+    boot_time = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    return ended <= boot_time < ended + _MAX_HOST_REBOOT_S

@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.selftest_names import SELFTEST_VM
+from girginosvm.features.selftest.trial_vm import QEMU_LOG, uses_vhost
+from tests.support.lab.cluster import LabCluster
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, NETWORK_OPTIONS, LabNode
 from tests.support.lab.namespaces import wait_until
@@ -89,6 +91,7 @@ def test_vm_of_selftest_has_a_filter_is_not_listed_and_is_deleted_after_ctrl_c(n
     before = host_state(node)
     with selftest_with_running_vm(node) as process:
         assert "ip saddr 192.0.2.2 accept" in node.host.run("nft", "list", "table", "bridge", "girginosvm").stdout
+        assert uses_vhost(node.host.run("cat", str(QEMU_LOG)).stdout) is not None
         process.send_signal(signal.SIGINT)
         assert process.wait(30) == 130
 
@@ -118,7 +121,7 @@ def test_pool_that_qemu_cannot_reach_fails_with_the_message_of_the_host(node: La
     assert code == 1, lines
     assert lines[-1].startswith("step start failed: "), lines
     assert "Permission denied" in lines[-1]
-    assert f"next: check that QEMU's user reaches the pool: namei -l {pool}" in lines[-1]
+    assert f"QEMU's user must reach the pool: namei -l {pool}" in lines[-1]
     assert host_state(node) == before
 
 
@@ -142,3 +145,14 @@ def test_stopped_libvirt_fails_the_first_step(node: LabNode) -> None:
     assert code == 1, lines
     assert lines[-1].startswith("step libvirt failed: "), lines
     assert "virtqemud.socket" in lines[-1]
+
+
+@pytest.mark.soak
+def test_selftest_passes_without_a_quorum(tiny: Path) -> None:
+    with LabCluster(2) as cluster:
+        cluster.start_nodes(tiny)
+        cluster.join("h2")
+        cluster.hosts["h1"].power_off()
+        wait_until(lambda: not cluster.membership("h2")["quorum"], 60, "the end of the quorum")
+        code, lines = selftest(cluster.nodes["h2"])
+        assert code == 0, lines

@@ -13,7 +13,7 @@ from girginosvm.core.messages import parse_message, shown_text
 from girginosvm.core.units import MIB, format_size
 from girginosvm.features.context import NodeContext
 from girginosvm.features.selftest.requests import RunSelftest, SelftestReport, SelftestStep, StepState
-from girginosvm.features.selftest.trial_vm import TrialError, TrialVm, uses_vhost
+from girginosvm.features.selftest.trial_vm import TrialError, TrialVm, read_qemu_log, uses_vhost
 from girginosvm.hypervisor.host_counters import read_host_counters
 from girginosvm.hypervisor.host_stats import file_systems
 
@@ -51,7 +51,7 @@ class _Selftest:
             ("filter", self._filter, "check that nft works: nft list ruleset; then run girginosvm doctor"),
             ("disks", self._disks, f"check the directory and its file system: ls -ldZ {pool}; df -h {pool}"),
             ("bridge", self._bridge, "check that the kernel has bridges: modprobe bridge"),
-            ("start", self._start, f"check that QEMU's user reaches the pool: namei -l {pool}; see {_LIBVIRT_LOG}"),
+            ("start", self._start, f"see {_LIBVIRT_LOG}; QEMU's user must reach the pool: namei -l {pool}"),
             ("guest", self._guest, f"see dmesg and {_LIBVIRT_LOG}"),
             ("vhost-net", self._vhost, "modprobe vhost_net; ls -l /dev/vhost-net"),
             ("snapshot", self._snapshot, f"see {_LIBVIRT_LOG}"),
@@ -122,7 +122,7 @@ class _Selftest:
     async def _vhost(self) -> _Outcome:
         if self._acceleration is not Acceleration.KVM:
             return "ok", "not used without KVM"
-        is_used = uses_vhost()
+        is_used = uses_vhost(read_qemu_log())
         if is_used is None:
             return "warn", "QEMU's log does not show whether it is used"
         return ("ok", "QEMU uses it") if is_used else ("warn", "QEMU runs without it, so the network of VMs is slower")

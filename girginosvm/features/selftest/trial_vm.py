@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.durable_files import write_file
+from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
 from girginosvm.core.network_types import BridgeSpec, InterfaceFilter
 from girginosvm.core.selftest_names import SELFTEST_BRIDGE, SELFTEST_VM
@@ -122,8 +123,19 @@ class TrialVm:
             serial_socket=str(self._serial_socket),
             vnc_socket=str(self._vnc_socket),
         )
-        await self._host.domains.define(spec)
+        while not await self._define(spec):
+            self._context.log.info("selftest.waiting-for-libvirt")
         await self._host.domains.start(SELFTEST_VM, generation=_GENERATION)
+
+    async def _define(self, spec: DomainSpec) -> bool:
+        """Return False after a timeout. Before its first domain libvirt examines QEMU, which can take long."""
+        try:
+            await self._host.domains.define(spec)
+        except HostError as error:
+            if error.code != "libvirt-timeout":
+                raise
+            return False
+        return True
 
     def qemu_user(self) -> str:
         """Return the user as whom the VM runs. QEMU creates the socket of the screen itself."""
@@ -140,7 +152,7 @@ class TrialVm:
             return _GUEST_OUTPUT in self._serial_log.read_bytes()[known_bytes:]
 
         if not await _comes_true(has_written, _GUEST_TIMEOUT_S):
-            last_line = _qemu_log().strip().rpartition("\n")[2] or "nothing"
+            last_line = read_qemu_log().strip().rpartition("\n")[2] or "nothing"
             raise TrialError(f"the guest has written nothing in {_GUEST_TIMEOUT_S} s; QEMU's log ends with {last_line}")
 
     async def open_consoles(self) -> None:
@@ -177,13 +189,14 @@ class TrialVm:
         self._image.unlink()
 
 
-def uses_vhost() -> bool | None:
+def uses_vhost(qemu_log: str) -> bool | None:
     """Whether QEMU was started with vhost-net, which libvirt silently does without. None: its log does not show it."""
-    netdev = re.search(r"^-netdev .*", _qemu_log(), re.MULTILINE)
+    netdev = re.search(r"^-netdev .*", qemu_log, re.MULTILINE)
     return bool(re.search(r'"vhost":true|\bvhost=on', netdev[0])) if netdev else None
 
 
-def _qemu_log() -> str:
+def read_qemu_log() -> str:
+    """Return the log of the VM's QEMU; empty if it cannot be read."""
     try:
         return QEMU_LOG.read_text(encoding="utf-8", errors="replace")
     except OSError:

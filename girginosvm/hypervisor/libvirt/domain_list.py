@@ -15,6 +15,7 @@ import msgspec
 
 from girginosvm.core.host_types import ObservedDomain, PowerState
 from girginosvm.core.hung_domains import NOT_RESPONDING
+from girginosvm.core.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.managed_domains import metadata_of, write_metadata
@@ -30,6 +31,8 @@ def list_domains(connection: Any, ended_by_host: Collection[str] = ()) -> tuple[
     """Return all domains, ordered by id. ``ended_by_host`` has the ids of those whose QEMU was ended by a signal."""
     domains = []
     for domain in connection.listAllDomains(0):
+        if domain.UUIDString() == SELFTEST_VM:  # must not be reported to the cluster as an unmanaged VM
+            continue
         try:
             domains.append(_observe(domain, ended_by_host))
         except libvirt.libvirtError as error:

@@ -16,6 +16,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support.lab import kvm
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, Startable, run_command, start_ticks, wait_until
 
@@ -50,7 +51,9 @@ class SystemdHost(Startable):
 
     def start(self) -> None:
         """Boot the host, with the files that it had when it went off."""
-        for name, script in (("every-boot", MOUNT_CHECKOUT), ("first-boot", self._prepare)):
+        # With a /dev/kvm that QEMU cannot use, libvirt would examine QEMU again for nearly every call.
+        kvm_device = "mknod -m 666 dev/kvm c 10 232" if kvm.is_usable() else ""
+        for name, script in (("every-boot", MOUNT_CHECKOUT + kvm_device), ("first-boot", self._prepare)):
             (self.state / name).write_text(f'#!/bin/bash\nset -eu\ncd "$1"\n{script}\n')
             (self.state / name).chmod(0o755)
         self._cgroup.mkdir(exist_ok=True)

@@ -32,7 +32,6 @@ for node in "null 1 3" "zero 1 5" "full 1 7" "random 1 8" "urandom 1 9" "tty 5 0
     set -- $node
     mknod -m 666 "dev/$1" c "$2" "$3"
 done
-if [ -e /dev/kvm ]; then mknod -m 666 dev/kvm c 10 232; fi
 
 "$state/every-boot" "$state/root"
 if [ ! -e "$state/installed" ]; then

@@ -19,6 +19,7 @@ from girginosvm.core.units import MIB, parse_duration_s, parse_size, parse_whole
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65_535)]
 Days = Annotated[int, msgspec.Meta(ge=0, le=36_500)]
+_ALL_ADDRESSES: Final = "0.0.0.0"
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -26,7 +27,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
     root: str = "/"
     node_name: str = ""  # empty: the host's name
-    bind: str = "0.0.0.0"
+    bind: str = _ALL_ADDRESSES
     port: Port = 1996
     # The IP address at which other nodes reach this one; empty: the first address of the host.
     address: str = ""
@@ -37,7 +38,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # A witness votes and keeps the log, so that two hosts survive the loss of one. It has no VMs and no libvirt.
     witness: bool = False
     # The network card that carries VLANs and routed addresses; empty: that of the default route.
-    uplink: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_.-]{0,15}$")] = ""
+    uplink: str = ""
     libvirt_uri: str = "qemu:///system"
     fake_host: bool = False
     # Mirror of the image catalogue, and the file with its trust key; empty: none.
@@ -107,6 +108,7 @@ _BOOLEANS: Final = {
     "0": False,
 }
 _HOST_NAME: Final = re.compile(r"([A-Za-z0-9-]+\.)*[A-Za-z0-9-]*[A-Za-z][A-Za-z0-9-]*")
+_CARD_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{0,15}")
 _SIZE_SUFFIXES: Final = ("_mb", "_mib", "_bytes")
 _DURATIONS: Final = ("stale_after", "ha_flap_cooldown")  # in seconds
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
@@ -182,7 +184,7 @@ def _read_file(file: Path) -> list[tuple[str, str, Any]]:
         return []
     except (OSError, text.NotText) as error:
         raise Invalid("settings-unreadable", f"cannot read {file}: {getattr(error, 'strerror', error)}") from error
-    except tomllib.TOMLDecodeError as error:
+    except ValueError as error:  # also a number with thousands of digits
         raise Invalid("settings-unreadable", f"{file} is not valid TOML: {error}") from error
     return [(str(file), key.lower(), value) for key, value in table.items()]
 
@@ -227,9 +229,7 @@ def _convert(name: str, value: Any) -> Any:
     elif get_origin(kind) is Literal:
         expected, word = f"one of {', '.join(get_args(kind))}", text.fold_case(str(value))
         converted = word if word in get_args(kind) else None
-    elif bounds is not None:
-        assert isinstance(bounds.ge, int)
-        assert isinstance(bounds.le, int)
+    elif bounds is not None and isinstance(bounds.ge, int) and isinstance(bounds.le, int):
         expected, number = f"a whole number from {bounds.ge} to {bounds.le}", _to_int(name, value)
         if name in _DURATIONS:
             expected = f"a duration from {bounds.ge}s to {bounds.le // 3600}h"
@@ -238,8 +238,11 @@ def _convert(name: str, value: Any) -> Any:
         expected, converted = "an IP address such as 192.0.2.1", _to_address(value)
     elif name == "bind":
         expected, converted = "an IP address of this host, or 0.0.0.0 for all addresses", _to_address_or_name(value)
-    else:
-        expected, converted = "text", value.strip() if isinstance(value, str) else None
+    elif name == "uplink":
+        is_name = isinstance(value, str) and _CARD_NAME.fullmatch(value.strip())
+        expected, converted = "the name of a network card, such as eth0", value.strip() if is_name else None
+    else:  # no path or address can contain a null character
+        expected, converted = "text", value.strip() if isinstance(value, str) and "\0" not in value else None
     if converted is None:
         was = "" if name.endswith("token") else f", not {value!r}"
         raise ValueError(f"must be {expected}{was}")
@@ -270,7 +273,9 @@ def _to_address(value: Any) -> str | None:
 
 
 def _to_address_or_name(value: Any) -> str | None:
-    """Return an IP address, or a host name that may resolve to one."""
+    """Return an IP address, or a host name that may resolve to one. Empty text stands for all addresses."""
     address = _to_address(value)
     is_name = address is None and isinstance(value, str) and _HOST_NAME.fullmatch(value.strip())
-    return value.strip() if is_name else address
+    if is_name:
+        return str(value.strip())
+    return _ALL_ADDRESSES if address == "" else address

@@ -39,6 +39,7 @@ def test_log_level_ignores_letter_case(level: str, tmp_path: Path) -> None:
             {},
             "bind in FILE must be an IP address of this host, or 0.0.0.0 for all addresses, not '999.1.1.1'",
         ),
+        ('uplink = "a b"', {}, "uplink in FILE must be the name of a network card, such as eth0, not 'a b'"),
         ("node_name = 5", {}, "node_name in FILE must be text, not 5"),
         ("token = 12345", {}, "token in FILE must be text"),
         (
@@ -58,6 +59,17 @@ def test_invalid_value_is_reported_with_its_source(
     assert caught.value.detail == message.replace("FILE", str(tmp_path / "etc/girginosvm/girginosvm.toml"))
 
 
+@pytest.mark.parametrize("name", [name for name in Settings.__struct_fields__ if name != "root"])
+def test_value_of_no_type_is_refused_for_every_setting(name: str, tmp_path: Path) -> None:
+    for value in ("[1]", "{a = 1}", "1979-05-27", "-1.5", "inf", "nan", '"a\\u0000b"'):
+        with pytest.raises(Invalid, match=f"{name} in .* must be "):
+            load_settings(tmp_path, f"{name} = {value}")
+
+
+def test_empty_variable_resets_the_uplink_of_the_file(tmp_path: Path) -> None:
+    assert load_settings(tmp_path, 'uplink = "eth1"', UPLINK="").settings.uplink == ""
+
+
 def test_command_line_option_is_validated(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="--port must be a whole number from 1 to 65535, not 99999"):
         load(str(tmp_path), {}, port=99999)
@@ -69,9 +81,13 @@ def test_invalid_value_is_rejected_even_if_overridden(tmp_path: Path) -> None:
         load(str(tmp_path), {"GIRGINOSVM_PORT": "abc"}, port=2000)
 
 
-@pytest.mark.parametrize("bind", ["", "::", "127.0.0.1", "localhost", "n1.example.org"])
+@pytest.mark.parametrize("bind", ["::", "127.0.0.1", "localhost", "n1.example.org"])
 def test_bind_accepts_address_or_host_name(bind: str, tmp_path: Path) -> None:
     assert load(str(tmp_path), {"GIRGINOSVM_BIND": bind}).bind == bind
+
+
+def test_empty_bind_means_all_addresses(tmp_path: Path) -> None:
+    assert load_settings(tmp_path, BIND="").settings.bind == "0.0.0.0"
 
 
 def test_ipv6_address_may_have_brackets(tmp_path: Path) -> None:

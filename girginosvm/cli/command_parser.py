@@ -13,7 +13,8 @@ from girginosvm.cli.field_values import converter, is_secret, parse_seconds
 from girginosvm.cli.output import FORMATS
 from girginosvm.core.text import fold_case
 
-_SIZE_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T"}  # a size has to be a whole number of the unit
+# A value has to be a whole number of the unit.
+_UNIT_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T", "MiB/s": "100MiB/s, 1G"}
 # How argparse begins its errors: `argument --memory: ` or `argument -f/--format: `.
 _ERROR_START: Final = re.compile(r"argument (?:\S+/)?(\S+): ")
 
@@ -236,8 +237,8 @@ def secret_file_flags(field: CommandField) -> list[str]:
 
 def _help(field: CommandField) -> str:
     text = str(field["help"]) or field["name"]
-    if field.get("unit") in _SIZE_EXAMPLES:
-        text += f" In {field['unit']}, or with a unit: {_SIZE_EXAMPLES[field['unit']]}."
+    if field.get("unit") in _UNIT_EXAMPLES:
+        text += f" In {field['unit']}, or with a unit: {_UNIT_EXAMPLES[field['unit']]}."
     if field["type"] == "list":
         text += " Can be repeated."
     if (default := field.get("default")) not in (None, "", False):
@@ -250,5 +251,5 @@ def _metavar(field: CommandField) -> str:
     if field.get("file") == field["flag"]:
         return "FILE"
     if field.get("unit"):
-        return "SIZE"
+        return "RATE" if field["unit"].endswith("/s") else "SIZE"
     return {"int": "N", "json": "JSON"}.get(field["type"], str(field["flag"]).upper().replace("-", "_"))

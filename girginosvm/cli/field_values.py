@@ -10,7 +10,7 @@ from typing import Any, Final
 from girginosvm.cli import secret_input
 from girginosvm.cli.commands import CommandField
 from girginosvm.core.text import NotText, fold_case
-from girginosvm.core.units import GIB, MIB, parse_size, parse_whole_number
+from girginosvm.core.units import GIB, MIB, parse_rate_mib_s, parse_size, parse_whole_number
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
 _MAX_GZIP_BYTES: Final = MIB
@@ -47,6 +47,8 @@ def _convert(field: CommandField, text: str) -> Any:
         return fold_case(text)
     if field.get("unit") in _UNITS:
         return parse_size(text, _UNITS[field["unit"]])
+    if field.get("unit") == "MiB/s":
+        return parse_rate_mib_s(text)
     if field_type == "int":
         return parse_whole_number(text)
     if field_type == "json":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from typing import Final
 
@@ -32,6 +33,8 @@ _FACTORS: Final = {
 _SIZE: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?\s*([a-z]*)")
 # Ambiguous: 8,192 and 8.192 mean eight thousand in some countries and eight in others.
 _GROUPED: Final = re.compile(r"[0-9]{1,3}([., '_][0-9]{3})+\s*[a-z]*")
+# As network speeds are written: 100Mbit, 100Mbps, 100Mb/s.
+_BITS: Final = re.compile(r"((?i:bits?)|[KMGTkmgt]bps|[KMGT]b)(/s)?$")
 _SECONDS: Final = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 _DURATION_PART: Final = r"([0-9]{1,9}(?:[.,][0-9]{1,2})?) *(sec|min|[smhd]) *"
 
@@ -66,6 +69,19 @@ def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:
     if size % scale:
         raise ValueError(f"{text!r} is not a whole number of {_NAMES.get(unit, 'bytes')}")
     return size // scale
+
+
+def parse_rate_mib_s(text: str) -> int:
+    """Return the MiB per second of ``100``, ``100M``, ``100MiB/s`` or ``1G``. Raises ValueError, also for bits."""
+    with contextlib.suppress(ValueError):
+        return parse_whole_number(text)
+    if _BITS.search(text.strip()):
+        raise ValueError(f"{text!r} is in bits; write bytes per second, such as 100MiB/s (about 840 Mbit/s)")
+    size = re.sub(r"\s*/\s*s$", "", fold_case(text))
+    match = _SIZE.fullmatch(size)
+    if match is None or match[3] not in _FACTORS:
+        raise ValueError(f"{text!r} is not a rate; examples: 100, 100MiB/s, 1G")
+    return parse_size(size, MIB)
 
 
 def parse_whole_number(text: str) -> int:

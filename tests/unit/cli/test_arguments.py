@@ -247,7 +247,39 @@ def test_invalid_value_is_named_with_its_option(line: str, message: str) -> None
     assert caught.value.detail.startswith(message)
 
 
-@pytest.mark.parametrize("unit", ["MiB", "GiB"])
+@pytest.mark.parametrize(
+    ("text", "mib_s"),
+    [
+        ("200", 200),
+        ("1_000", 1000),
+        ("0", 0),
+        ("1M", 1),
+        ("100MiB", 100),
+        ("100MiB/s", 100),
+        ("100MB/s", 100),
+        ("1.5g/s", 1536),
+    ],
+)
+def test_bandwidth_accepts_a_unit(text: str, mib_s: int) -> None:
+    assert parse_line(f"vm migrate a --bandwidth {text}").parameters["bandwidth_mib_s"] == mib_s
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("100Mbit", "in bits"),
+        ("1Gbps", "in bits"),
+        ("100Mb/s", "in bits"),
+        ("500K", "whole number of MiB"),
+        ("fast", "not a rate"),
+    ],
+)
+def test_unclear_bandwidth_is_refused(text: str, reason: str) -> None:
+    with pytest.raises(CliError, match=reason):
+        parse_line(f"vm migrate a --bandwidth {text}")
+
+
+@pytest.mark.parametrize("unit", sorted({field.get("unit", "") for one in COMMANDS for field in one["fields"]} - {""}))
 def test_sizes_in_help_are_accepted(unit: str) -> None:
     command, field = next(
         (command, field) for command in COMMANDS for field in command["fields"] if field.get("unit") == unit

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import filecmp
 import struct
 import subprocess
 import sys
@@ -249,11 +250,12 @@ async def test_copy_continues_while_libvirt_restarts(qemu: QemuDriver, host: Any
 
 @pytest.mark.host
 async def test_vm_cannot_start_while_its_disk_is_copied(qemu: QemuDriver) -> None:
-    spec = qemu.spec(disks=(create_disk(qemu, "old.raw", DISK_MIB),))
-    Path(spec.disks[0].path).write_bytes(b"x" * DISK_MIB * MIB)
+    size_mib = 150  # at 1 MiB/s the copy lasts longer than a start may
+    spec = qemu.spec(disks=(create_disk(qemu, "old.raw", size_mib),))
+    Path(spec.disks[0].path).write_bytes(b"x" * size_mib * MIB)
     await qemu.domains.define(spec)
-    new = create_disk(qemu, "copy.raw", DISK_MIB)
-    copying = asyncio.create_task(qemu.migrations.copy_disks(copy_of(spec, new, bandwidth_mib_s=4)))
+    new = create_disk(qemu, "copy.raw", size_mib)
+    copying = asyncio.create_task(qemu.migrations.copy_disks(copy_of(spec, new, bandwidth_mib_s=1)))
 
     async def progress() -> int | None:
         return await qemu.migrations.progress(spec.id)
@@ -261,8 +263,11 @@ async def test_vm_cannot_start_while_its_disk_is_copied(qemu: QemuDriver) -> Non
     await wait_until(progress, "the copy to begin")
     with pytest.raises(HostError, match="lock"):
         await qemu.domains.start(spec.id, generation=1)
-    await copying
-    assert Path(new.path).read_bytes() == b"x" * DISK_MIB * MIB
+    await qemu.migrations.cancel(spec.id)
+    with pytest.raises(HostError, match="was cancelled"):  # and not ended by the attempt to start
+        await copying
+    await qemu.migrations.copy_disks(copy_of(spec, new))
+    assert filecmp.cmp(spec.disks[0].path, new.path, shallow=False)
 
 
 def run_copy(host: Any, request: DiskCopySpec, *options: str) -> str:

@@ -69,7 +69,9 @@ class Domains(Protocol):
         ...
 
     async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
-        """Delete definition, NVRAM and TPM state of a stopped VM, if there is one. Refuses unmanaged domains."""
+        """Delete the definition of a stopped VM, if there is one. Refuses unmanaged domains.
+
+        The state of its TPM and its UEFI variables go with it, unless ``keep_tpm``: an encrypted disk may need both."""
         ...
 
     async def adopt(self, vm: str, *, generation: int) -> None:
@@ -132,9 +134,9 @@ class Migrations(Protocol):
         and resumes a guest that a restarted libvirt has left paused."""
         ...
 
-    async def discard(self, vm: str, *, generation: int) -> None:
+    async def discard(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """Delete what this host has of the VM: a paused or stopped domain with at most this generation. Raises
-        HostError ``domain-running`` when it runs."""
+        HostError ``domain-running`` when it runs. ``keep_tpm`` is as for ``Domains.undefine``."""
         ...
 
 

@@ -230,14 +230,14 @@ class MigrationReconciler:
     async def _delete_leftover(self, row: Row) -> None:
         """Delete the VM's domain and files on the node that it has left, or that it has not reached."""
         vm, host, kind = row["vm"], self._context.host, LeftoverKind(row["moved"])
+        is_kept = kind is LeftoverKind.MOVED and bool(row["is_gone"])  # these may be the only disks that are left
         if kind is LeftoverKind.TAKEN_OVER:
             await host.domains.power_off(vm, generation=row["generation"])
         if kind is not LeftoverKind.DISKS_REPLACED:
-            await host.migrations.discard(vm, generation=row["generation"])
+            await host.migrations.discard(vm, generation=row["generation"], keep_tpm=is_kept)
             await host.seeds.remove(str(self._context.seed_path(vm)))
             self._context.load_history_path(vm).unlink(missing_ok=True)
             serial_log.remove(self._context.serial_log_path(vm))
-        is_kept = kind is LeftoverKind.MOVED and bool(row["is_gone"])
         disks = msgspec.json.decode(row["disks"], type=tuple[LeftoverDisk, ...])
         for disk in () if is_kept else disks:
             await host.volumes.remove(self._context.host_path(disk.path))

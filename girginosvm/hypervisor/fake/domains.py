@@ -163,7 +163,7 @@ class FakeDomains:
         return "reset" if force else "agent"
 
     async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
-        """Delete the definition of a stopped VM."""
+        """Delete the definition of a stopped VM. The section ``kept_firmware_state`` notes ``keep_tpm``."""
         await self._state.apply_faults("domains.undefine")
         with self._state.edit("domains") as domains:
             record = _lookup(domains, vm)
@@ -173,6 +173,9 @@ class FakeDomains:
             if record.live is not None:
                 raise HostError("domain-running", f"cannot remove {record.defined.name} from libvirt: it is running")
             del domains[vm]
+        if keep_tpm:
+            with self._state.edit("kept_firmware_state") as kept:
+                kept[vm] = True
         self._emit(vm, "undefined")
 
     async def adopt(self, vm: str, *, generation: int) -> None:

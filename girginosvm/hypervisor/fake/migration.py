@@ -131,7 +131,7 @@ class FakeMigrations:
         else:
             self._end_copy(vm)
 
-    async def discard(self, vm: str, *, generation: int) -> None:
+    async def discard(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """See ``Migrations``."""
         await self._state.apply_faults("migrations.discard")
         server = self._servers.pop(vm, None)
@@ -144,7 +144,7 @@ class FakeMigrations:
         if domain.power is PowerState.RUNNING:
             raise HostError("domain-running", f"cannot remove {domain.name} from libvirt: it is running")
         await self._domains.power_off(vm, generation=generation)
-        await self._domains.undefine(vm, generation=generation)
+        await self._domains.undefine(vm, generation=generation, keep_tpm=keep_tpm)
 
     def close(self) -> None:
         """Stop listening."""

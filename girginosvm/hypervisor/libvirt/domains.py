@@ -107,7 +107,9 @@ class LibvirtDomains:
     async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """Delete the definition of a stopped VM. Its log files are not libvirt's and stay."""
         await self._call_for_vm(
-            vm, f"undefining {vm}", lambda connection: _undefine(connection, vm, generation, keep_tpm=keep_tpm)
+            vm,
+            f"undefining {vm}",
+            lambda connection: _undefine(connection, vm, generation, keep_tpm=keep_tpm, keep_variables=keep_tpm),
         )
 
     async def adopt(self, vm: str, *, generation: int) -> None:
@@ -170,7 +172,7 @@ def _define(connection: Any, spec: DomainSpec) -> None:
         definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
         machine = machine_type(definition)
         if _needs_new_variables(definition, spec):
-            _undefine(connection, spec.id, spec.generation, keep_tpm=True)
+            _undefine(connection, spec.id, spec.generation, keep_tpm=True, keep_variables=False)
     kind = "test" if connection.getType() == "TEST" else ""
     domain = connection.defineXML(domain_xml(spec, name=name, kind=kind, reboots=reboots, machine=machine))
     if domain.isActive():  # so that both definitions show the same generation
@@ -295,24 +297,26 @@ def _request_reboot(domain: Any, force: bool, *, acpi: bool) -> str:
     )
 
 
-def _undefine(connection: Any, vm: str, generation: int, *, keep_tpm: bool) -> None:
+def _undefine(connection: Any, vm: str, generation: int, *, keep_tpm: bool, keep_variables: bool) -> None:
     domain = find_domain(connection, vm)
     if domain is None:
         return
     require_managed(domain, generation)
     if domain.isActive():
         raise HostError("domain-running", f"cannot remove {domain.name()} from libvirt: it is running")
+    remove_definition(connection, domain, keep_tpm=keep_tpm, keep_variables=keep_variables)
+
+
+def remove_definition(connection: Any, domain: Any, *, keep_tpm: bool, keep_variables: bool) -> None:
+    """Undefine a stopped domain. Delete the state of its TPM and its UEFI variables, unless they are to be kept."""
     flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
     if connection.getType() == "QEMU":
-        flags |= libvirt.VIR_DOMAIN_UNDEFINE_NVRAM | (libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM if keep_tpm else 0)
-        if not keep_tpm:
-            remove_tpm_state(domain)
+        flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM if keep_variables else libvirt.VIR_DOMAIN_UNDEFINE_NVRAM
+        if keep_tpm:
+            flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM
+        else:  # libvirt deletes it only with a definition that still has the TPM
+            shutil.rmtree(_TPM_DIRECTORY / domain.UUIDString(), ignore_errors=True)
     domain.undefineFlags(flags)
-
-
-def remove_tpm_state(domain: Any) -> None:
-    """libvirt deletes it only with a definition that still has the TPM."""
-    shutil.rmtree(_TPM_DIRECTORY / domain.UUIDString(), ignore_errors=True)
 
 
 def _adopt(connection: Any, vm: str, generation: int) -> None:

@@ -21,7 +21,7 @@ from girginosvm.core.pool_paths import format_of
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
-from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, remove_tpm_state
+from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, remove_definition
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
@@ -94,9 +94,11 @@ class LibvirtMigrations:
         await self._copier.cancel(vm)
         await self._connection.call(f"cancelling the migration of {vm}", lambda connection: _cancel(connection, vm))
 
-    async def discard(self, vm: str, *, generation: int) -> None:
+    async def discard(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """See ``Migrations``."""
-        await self._connection.call(f"discarding {vm}", lambda connection: _discard(connection, vm, generation))
+        await self._connection.call(
+            f"discarding {vm}", lambda connection: _discard(connection, vm, generation, keep_tpm=keep_tpm)
+        )
 
 
 def _socket_path(vm: str, name: str) -> str:
@@ -225,7 +227,7 @@ def _cancel(connection: Any, vm: str) -> None:
             domain.resume()
 
 
-def _discard(connection: Any, vm: str, generation: int) -> None:
+def _discard(connection: Any, vm: str, generation: int, *, keep_tpm: bool) -> None:
     domain = look_up_domain(connection, vm)
     if domain is None:
         return
@@ -239,6 +241,4 @@ def _discard(connection: Any, vm: str, generation: int) -> None:
     if domain.isActive():
         end_guest(domain)
     if is_persistent:
-        remove_tpm_state(domain)
-        flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
-        domain.undefineFlags(flags | libvirt.VIR_DOMAIN_UNDEFINE_NVRAM)
+        remove_definition(connection, domain, keep_tpm=keep_tpm, keep_variables=keep_tpm)

@@ -1,0 +1,42 @@
+"""What the source of a migration keeps of a VM that has left it."""
+
+import pytest
+
+from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.migration.reconciler import MigrationReconciler
+from girginosvm.features.migration.reports import CompleteMigration, ReportTargetReady
+from girginosvm.features.storage.queries import ListDisks
+from girginosvm.features.vm.reports import ReportVm
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from tests.support.feature_reconciler import ReconcilerHarness
+from tests.support.member_records import FIRST, SECOND, add_member
+from tests.support.node_records import add_pool, create_cluster, create_vm
+
+
+@pytest.mark.parametrize("is_target_lost", [True, False])
+async def test_tpm_and_uefi_variables_are_kept_together_with_the_disks(engine, tmp_path, is_target_lost):
+    create_cluster(engine)
+    add_member(engine, FIRST, "m1")
+    add_member(engine, SECOND, "m2")
+    add_pool(engine, SECOND)
+    vm = create_vm(engine, "web", node="n1")["vm"]
+    engine.run(ReportVm(vm=vm, node="n1", state="running", observed_generation=1))
+    engine.run(MigrateVm(vm=vm, target=SECOND))
+    engine.run(ReportTargetReady(vm=vm, node=SECOND, generation=1, port=49152), node=SECOND)
+    engine.run(CompleteMigration(vm=vm, node="n1", generation=1))
+    harness = ReconcilerHarness(engine, tmp_path)
+    left = ObservedDomain(id=vm, name="web", managed=True, generation=1, power=PowerState.STOPPED, reason="migrated")
+    FakeDomains(harness.host.state).add_domain(left)
+    if is_target_lost:
+        engine.run(RemoveMember(member=SECOND, lost=True))
+    else:
+        engine.run(ReportVm(vm=vm, node=SECOND, state="running", observed_generation=2), node=SECOND)
+
+    assert harness.row("SELECT 1 FROM vm_leftover")
+    async with harness.run_reconcilers(MigrationReconciler(harness.context)):
+        await harness.wait_for(lambda: not harness.row("SELECT 1 FROM vm_leftover"), "the end of the deletion")
+    assert await harness.host.domains.observe() == ()
+    assert bool(ListDisks().fetch(engine.reader).items) == is_target_lost
+    assert (vm in harness.host.state.section("kept_firmware_state")) == is_target_lost

@@ -28,6 +28,10 @@ def main() -> int:
         from girginosvm.hypervisor.migration import channel
 
         return channel.main()
+    if command == "__shut-down-guests":
+        from girginosvm.daemon import guest_shutdown
+
+        guest_shutdown.main(words[1:])
     if command == "__complete":
         from girginosvm.cli import completion, local
         from girginosvm.core.root import resolve_root

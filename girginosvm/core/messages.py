@@ -54,6 +54,7 @@ MESSAGES: Final = {
     "step.copying": "copying disks and memory to {node}",
     "step.arrived": "the VM continues on {node}",
     "step.copying-disks": "copying the disks",
+    "step.host-shutdown": "the host is shutting its guests down; they start again after its boot",
     "step.replica": "waiting until this node may write to the replicated disks",
     # Decisions about a failover, and why none would happen.
     "ha.failover": "{node} has failed; the VM starts on {standby}, which has every write",

@@ -60,6 +60,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     vds_disk_io: Literal["auto", "io_uring", "native"] = "auto"
     net_vhost: bool = True
     net_rx_queue_size: Literal["256", "512", "1024"] = "1024"
+    # Seconds that guests get when the host shuts down. systemd itself ends a shutdown after 30 minutes.
+    shutdown_timeout: Annotated[int, msgspec.Meta(ge=1, le=1500)] = 180
     # Size of the journal's files, and the number of entries after which applied files are deleted.
     journal_segment_bytes: Annotated[int, msgspec.Meta(ge=4096, le=2**30)] = 16 * 1024 * 1024
     journal_compact_entries: Annotated[int, msgspec.Meta(ge=1, le=2**31)] = 20_000
@@ -110,7 +112,7 @@ _BOOLEANS: Final = {
 _HOST_NAME: Final = re.compile(r"([A-Za-z0-9-]+\.)*[A-Za-z0-9-]*[A-Za-z][A-Za-z0-9-]*")
 _CARD_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{0,15}")
 _SIZE_SUFFIXES: Final = ("_mb", "_mib", "_bytes")
-_DURATIONS: Final = ("stale_after", "ha_flap_cooldown")  # in seconds
+_DURATIONS: Final = ("stale_after", "ha_flap_cooldown", "shutdown_timeout")  # in seconds
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
 
 
@@ -232,7 +234,8 @@ def _convert(name: str, value: Any) -> Any:
     elif bounds is not None and isinstance(bounds.ge, int) and isinstance(bounds.le, int):
         expected, number = f"a whole number from {bounds.ge} to {bounds.le}", _to_int(name, value)
         if name in _DURATIONS:
-            expected = f"a duration from {bounds.ge}s to {bounds.le // 3600}h"
+            longest = f"{bounds.le // 3600}h" if bounds.le >= 3600 else f"{bounds.le // 60}m"
+            expected = f"a duration from {bounds.ge}s to {longest}"
         converted = number if number is not None and bounds.ge <= number <= bounds.le else None
     elif name == "address":
         expected, converted = "an IP address such as 192.0.2.1", _to_address(value)

@@ -9,6 +9,7 @@ from typing import Any
 
 from girginosvm.core.action import Command
 from girginosvm.core.clock import Clock, LogClock
+from girginosvm.core.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
 from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.core.peers import NoPeers, Peers
@@ -53,6 +54,7 @@ class NodeContext:
         self.cluster = cluster
         self.settings = settings
         self.host = host
+        self.host_shutdown = HostShutdown(settings.runtime_path())
         self.read = query_database
         # Proposes a command in the name of this node.
         self.propose = propose

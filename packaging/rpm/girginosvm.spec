@@ -2,6 +2,7 @@
 # It needs no macro that rpm of Debian 12 lacks, so the scriptlets of systemd are written out.
 
 %global program /usr/libexec/girginosvm
+# These are restarted by an upgrade and stopped by a removal. girginosvm-guests.service is not: that would end all VMs.
 %global units girginosvm-guard.service girginosvm-raft.service girginosvm.service
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
 %global selinux_module /usr/share/selinux/packages/girginosvm.cil
@@ -58,7 +59,7 @@ ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm
 ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-center
 
 cd %{gvm_files}
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units}
+install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} girginosvm-guests.service
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
 install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
 install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
@@ -105,6 +106,7 @@ fi
 /usr/bin/girginosvm
 /usr/bin/girginosvm-center
 /usr/lib/systemd/system/girginosvm-guard.service
+/usr/lib/systemd/system/girginosvm-guests.service
 /usr/lib/systemd/system/girginosvm-raft.service
 /usr/lib/systemd/system/girginosvm.service
 /usr/lib/tmpfiles.d/girginosvm.conf

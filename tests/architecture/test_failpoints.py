@@ -21,11 +21,14 @@ DRIVER_FILES = (
     "hypervisor/net/",
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",
+    "hypervisor/systemd_units.py",  # only reads
 )
 IN_PROCESS = "waits for something in this process"
 READS_DATABASE = "reads the database, and changes nothing"
 PROPOSES = "ends in Client.propose, which has failpoints"
 INSTALLS = "daemon/installation: changes only a new host, where the next installation continues"
+ASKS_SYSTEMD = "asks systemd, and changes nothing"
+ENDS_GUESTS = "daemon/guest_shutdown.py: nothing continues it; the host goes off, or the agent starts the guests again"
 REASONS = {
     "self._changes.get": IN_PROCESS,
     "self._applied_index.advance": IN_PROCESS,
@@ -147,6 +150,13 @@ REASONS = {
     "asyncio.create_subprocess_exec": "process.py: a program that only reports events",
     "process.stdout.readline": "process.py: a program that only reports events",
     "process.wait": "process.py: a program that only reports events",
+    "shutdown_facts": ASKS_SYSTEMD,
+    "systemd_units.is_active": ASKS_SYSTEMD,
+    "systemd_units.is_enabled": ASKS_SYSTEMD,
+    "systemd_units.is_host_going_off": ASKS_SYSTEMD,
+    "self._guests.observe": ENDS_GUESTS,
+    "ask": ENDS_GUESTS,
+    "self._guests.power_off": ENDS_GUESTS,
     "asyncio.get_running_loop().getaddrinfo": INSTALLS,
     "asyncssh.get_server_host_key": INSTALLS,
     "installer.run": INSTALLS,

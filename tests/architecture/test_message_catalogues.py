@@ -182,7 +182,8 @@ def test_unknown_text_is_not_parsed_as_message() -> None:
 def test_libvirt_states_are_translated() -> None:
     reasons = {to_power_state(state, number)[1] for state in range(8) for number in range(32)} - {""}
     assert len(reasons) > 15
-    expected = {f"reason.{word.replace(' ', '-')}" for word in reasons | {"no domain on the host", "host failed"}}
+    own_reasons = {"no domain on the host", "host failed", "host shutdown"}
+    expected = {f"reason.{word.replace(' ', '-')}" for word in reasons | own_reasons}
     for language in ("en", "tr"):
         assert {key for key in catalogue(language) if key.startswith("reason.")} == expected
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from girginosvm.core.host_shutdown import HostShutdown
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.kill_points import kill_points
 from tests.support.node_processes import Node
@@ -165,6 +167,22 @@ def test_cancelled_migration_changes_nothing(pair: Pair, vm: str) -> None:
     host_of(first).delay("migrations.send", 0)
     assert power_of(first, vm) == "running"
     assert first.get_bytes(f"/v1/vms/{vm}/serial") == log
+    wait_until_empty(second, vm)
+
+
+@pytest.mark.parametrize(("side", "is_copying"), [(0, False), (0, True), (1, False)])
+def test_no_vm_moves_from_or_to_a_host_that_shuts_down(pair: Pair, vm: str, side: int, is_copying: bool) -> None:
+    first, second = nodes = list(pair.values())
+    runtime_dir = Path(nodes[side].root, "run/girginosvm")
+    answer = start_slow_migration(first, vm) if is_copying else None
+    HostShutdown(runtime_dir).begin()
+    try:
+        problem = wait_for_end(first, answer or migrate(first, vm))["problem"]
+    finally:
+        shutil.rmtree(runtime_dir / "shutdown")
+        host_of(first).delay("migrations.send", 0)
+    assert f"the host of node n{side + 1} is shutting its guests down" in problem["detail"]
+    assert power_of(first, vm) == "running"
     wait_until_empty(second, vm)
 
 

@@ -209,7 +209,9 @@ class Agent:
     def _start_vm_reconcilers(self, context: NodeContext, group: asyncio.TaskGroup) -> None:
         """Start the reconcilers of VMs, and of the bridges and filters that VMs need before they start."""
         self._controllers.start(group, feature_reconcilers(REGISTRY, context, without_quorum=True))
-        self._tasks += (group.create_task(self._watch_domain_events(context)),)
+        self._tasks += tuple(
+            group.create_task(watch(context)) for watch in (self._watch_domain_events, self._watch_host_shutdown)
+        )
 
     def _start_cluster_reconcilers(
         self, components: Components, certificates: CertificateReconciler, keyring: Keyring, group: asyncio.TaskGroup
@@ -311,6 +313,17 @@ class Agent:
             self._log.debug("host.event", vm=event.id, detail=event.detail)
             for feature in ("vm", "network", "arpguard"):
                 self._controllers.trigger(feature)
+
+    async def _watch_host_shutdown(self, context: NodeContext) -> None:
+        """Trigger the reconcilers that act differently while the host shuts its guests down, at its begin and end."""
+        has_begun = context.host_shutdown.has_begun()
+        while True:
+            await asyncio.sleep(1)
+            if has_begun != context.host_shutdown.has_begun():
+                has_begun = not has_begun
+                self._log.info("host.guests-held" if has_begun else "host.guests-released")
+                for feature in ("vm", "migration"):
+                    self._controllers.trigger(feature)
 
     async def _close(self) -> None:
         for listener in self._listeners:

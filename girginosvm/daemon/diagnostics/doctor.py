@@ -27,6 +27,7 @@ from girginosvm.daemon.diagnostics.local_facts import (
     file_age_days,
     filesystem_facts,
     journal_facts,
+    shutdown_facts,
 )
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import checks, facts, requests
@@ -138,6 +139,7 @@ class Doctor:
             clock_offsets=clock_offsets,
             hypervisor=hypervisor,
             wrong_labels=await asyncio.to_thread(self._find_wrong_labels, tables.pool_directories),
+            shutdown_units=await shutdown_facts(self._config),
             orphan_domains=orphan_domains,
             log_ahead_ms=status.last_entry_timestamp_ms - now_ms if status else 0,
             file_systems=filesystem_facts(self._config),

@@ -1,4 +1,4 @@
-"""What the journal, the files and the settings of this node say, for `doctor`."""
+"""What the journal, the files, the units and the settings of this node say, for `doctor`."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.settings import Settings
 from girginosvm.features.diagnostics import facts
 from girginosvm.http import tls
-from girginosvm.hypervisor import host_stats
+from girginosvm.hypervisor import host_stats, systemd_units
 from girginosvm.raft.status import Status
 
 _DAY_MS: Final = 86_400_000
-# Given on the command line, or not a setting of the file.
-_COMMAND_LINE_SETTINGS: Final = frozenset({"root", "port", "fake_host"})
+# Given on the command line, not a setting of the file, or read again each time it is needed.
+_NEED_NO_RESTART: Final = frozenset({"root", "port", "fake_host", "shutdown_timeout"})
 
 
 def count_unapplied_entries(status: Status | None) -> int:
@@ -62,6 +62,18 @@ def certificate_facts(pki: Path, now_ms: int) -> tuple[facts.Certificate, ...]:
     return tuple(certificates)
 
 
+async def shutdown_facts(config: Settings) -> facts.ShutdownUnits | None:
+    """The units that act on guests when the host goes off; None where systemd does not run this node's VMs."""
+    if config.witness or config.fake_host or config.root != "/" or not systemd_units.has_systemd():
+        return None
+    other = systemd_units.LIBVIRT_GUESTS_UNIT
+    is_on = await systemd_units.is_active(other) or await systemd_units.is_enabled(other)
+    return facts.ShutdownUnits(
+        is_active=await systemd_units.is_active(systemd_units.GUESTS_UNIT),
+        libvirt_guests=systemd_units.libvirt_guests_actions() if is_on else None,
+    )
+
+
 def file_age_days(path: Path, now_ms: int) -> int | None:
     """Whole days since the file was last written; None if it does not exist."""
     try:
@@ -76,5 +88,5 @@ def changed_settings(config: Settings) -> tuple[tuple[str, ...], str]:
         current = settings.load(config.root, os.environ)
     except Problem as problem:
         return (), problem.detail
-    names = [name for name in Settings.__struct_fields__ if name not in _COMMAND_LINE_SETTINGS]
+    names = [name for name in Settings.__struct_fields__ if name not in _NEED_NO_RESTART]
     return tuple(name for name in names if getattr(current, name) != getattr(config, name)), ""

@@ -23,6 +23,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     cluster.check_clock,
     node.check_hypervisor,
     node.check_selinux,
+    node.check_shutdown,
     node.check_orphan_domains,
     node.check_pools,
     node.check_replication,

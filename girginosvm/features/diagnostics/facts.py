@@ -138,6 +138,13 @@ class WrongLabel(msgspec.Struct, frozen=True):
     expected_type: str
 
 
+class ShutdownUnits(msgspec.Struct, frozen=True):
+    """The units of systemd that act on guests when the host goes off."""
+
+    is_active: bool  # girginosvm-guests.service
+    libvirt_guests: tuple[str, str] | None = None  # its ON_SHUTDOWN and ON_BOOT; None: it is off
+
+
 class Replication(msgspec.Struct, frozen=True):
     """The copies of replicated disks on a node. ``separated``: VMs whose copies are not connected and equal."""
 
@@ -186,6 +193,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     log_ahead_ms: int = 0  # how far the newest entry's time is ahead of this node's clock
     hypervisor: Hypervisor | None = None
     wrong_labels: tuple[WrongLabel, ...] | None = None  # None: the host has no SELinux
+    shutdown_units: ShutdownUnits | None = None  # None: the host has no systemd, or no guests
     orphan_domains: tuple[OrphanDomain, ...] | None = None  # the running ones first
     pools: tuple[PoolReport, ...] = ()
     replication: Replication | None = None  # None: this node has no replicated disks

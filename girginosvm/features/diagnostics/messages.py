@@ -87,6 +87,11 @@ MESSAGES: Final = {
     "libvirt.qemu": "QEMU is not installed, or does not start",
     "libvirt.tcg": "libvirt {libvirt}, QEMU {qemu}; VMs run slowly, without hardware acceleration: {why}",
     "libvirt.ok": "libvirt {libvirt}, QEMU {qemu}, KVM",
+    "shutdown.inactive": "girginosvm-guests.service is not active, so a reboot of this host would cut the power of "
+    "its guests. If it was stopped, no VM starts here",
+    "shutdown.libvirt-guests": "libvirt-guests may save or start VMs without the cluster's decision "
+    "(ON_SHUTDOWN={shutdown}, ON_BOOT={boot})",
+    "shutdown.ok": "guests are shut down with this host",
     "selinux.label": "{path} has the SELinux type {type} instead of {expected}, so VMs that use it do not start",
     "selinux.ok": "all directories that VMs use have the right SELinux types",
     "machines.twice": "{domain} ({id}) is running on this host, but belongs to {name}: the VM may be running twice, "
@@ -169,6 +174,9 @@ ADVICE: Final = {
     "libvirt": "systemctl enable --now virtqemud.socket virtlogd.socket; on Debian: systemctl enable --now libvirtd",
     "libvirt.qemu": "dnf install qemu-kvm",
     "libvirt.tcg": "ls -l /dev/kvm; grep -c -E 'vmx|svm' /proc/cpuinfo",
+    "shutdown.start": "systemctl start girginosvm-guests",
+    "shutdown.other": "set ON_SHUTDOWN=shutdown and ON_BOOT=ignore in /etc/sysconfig/libvirt-guests; on "
+    "Debian in /etc/default/libvirt-guests",
     "selinux.fixed": "restorecon -R {path}",
     "selinux.pool": "semanage fcontext -a -t {expected} '{path}(/.*)?'; restorecon -R {path}",
     "machines.twice": "girginosvm vm show {id}; if the copy on this host is the wrong one: virsh destroy {domain}; "

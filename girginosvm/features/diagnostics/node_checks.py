@@ -176,6 +176,28 @@ def check_selinux(facts: Facts) -> list[Check]:
     return results or [check_result("selinux", "ok", "selinux.ok")]
 
 
+def check_shutdown(facts: Facts) -> list[Check]:
+    """Guests are shut down with the host, and only girginosvm starts them again."""
+    units = facts.shutdown_units
+    if units is None:
+        return []
+    results = [] if units.is_active else [check_result("shutdown", "warn", "shutdown.inactive", "shutdown.start")]
+    if units.libvirt_guests is not None:
+        on_shutdown, on_boot = units.libvirt_guests
+        if on_shutdown != "shutdown" or on_boot == "start":
+            results.append(
+                check_result(
+                    "shutdown",
+                    "warn",
+                    "shutdown.libvirt-guests",
+                    "shutdown.libvirt-guests",
+                    shutdown=on_shutdown,
+                    boot=on_boot,
+                )
+            )
+    return results or [check_result("shutdown", "ok", "shutdown.ok")]
+
+
 def check_orphan_domains(facts: Facts) -> list[Check]:
     """Every domain of the cluster on this host belongs here.
 

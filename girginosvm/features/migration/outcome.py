@@ -5,12 +5,17 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
+from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration
 from girginosvm.state.sqlite import Row
 
 _RETRY_S: Final = 0.5
+
+
+def host_shuts_down(context: NodeContext) -> HostError:
+    """The reason why no VM moves from or to a node whose host is shutting its guests down."""
+    return HostError("live-migration-failed", f"the host of node {context.node_name} is shutting its guests down")
 
 
 async def propose_until_known(context: NodeContext, command: CompleteMigration | EndMigration) -> None:

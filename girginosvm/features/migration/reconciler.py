@@ -18,7 +18,7 @@ from girginosvm.core.vm_types import SnapshotFiles
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks, new_memory_paths
-from girginosvm.features.migration.outcome import end_migration
+from girginosvm.features.migration.outcome import end_migration, host_shuts_down
 from girginosvm.features.migration.reports import (
     ReportLeftover,
     ReportTargetReady,
@@ -82,13 +82,14 @@ class MigrationReconciler:
             elif f"{ended} resumes" not in active:
                 queue.submit(f"{ended} resumes", partial(self._resume, self._prepared.pop(ended)))
         self._source.note_migrations(state.outgoing)
+        shuts_down = self._context.host_shutdown.has_begun()
         for row in state.outgoing:
             if row["vm"] not in active:
                 is_away = row["target"] in state.away
                 moves = row["target"] != row["source"]
                 send = partial(self._source.send, row, is_target_away=is_away)
                 queue.submit(row["vm"], send if moves else partial(self._source.replace_disks, row))
-            elif row["cancelled"]:
+            elif row["cancelled"] or shuts_down:
                 cancel = partial(self._source.cancel, row, partial(queue.cancel, row["vm"]))
                 queue.keep_running(f"{row['vm']} cancel", cancel)
         is_waiting = False
@@ -97,7 +98,9 @@ class MigrationReconciler:
             if row["state"] == "preparing" and subject not in active:
                 vm = self._with_new_disks(state.arriving[row["vm"]], row, state)
                 lacks_image = vm.iso_waiting_for or any(disk.waiting_for for disk in vm.disks)
-                if lacks_image or not await self._has_network(vm):
+                if shuts_down:
+                    queue.submit(subject, partial(end_migration, self._context, row, host_shuts_down(self._context)))
+                elif lacks_image or not await self._has_network(vm):
                     is_waiting = True
                 else:
                     queue.submit(subject, partial(self._prepare, row, vm))
@@ -108,7 +111,8 @@ class MigrationReconciler:
         for ended in self._snapshot_receivers.keys() - arriving:
             await self._snapshot_receivers.pop(ended).close()
         self._delete_leftovers(state.leftovers, queue, active)
-        return _CHECK_INTERVAL_S if is_waiting or any(row["cancelled"] for row in state.outgoing) else None
+        is_cancelling = any(row["cancelled"] or shuts_down for row in state.outgoing)
+        return _CHECK_INTERVAL_S if is_waiting or is_cancelling else None
 
     def _load(self, reader: Reader) -> _State:
         if reader.level < 2:

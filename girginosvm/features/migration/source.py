@@ -21,7 +21,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import NewDisk, new_disks
-from girginosvm.features.migration.outcome import end_migration, propose_until_known
+from girginosvm.features.migration.outcome import end_migration, host_shuts_down, propose_until_known
 from girginosvm.features.migration.reports import (
     CompleteMigration,
 )
@@ -81,7 +81,7 @@ class MigrationSource:
                     await self._context.host.migrations.cancel(vm)  # what a killed process has left
                     self._remove_sockets(vm)
                     reason = HostError("live-migration-failed", problem.detail)
-                    await end_migration(self._context, row, _CANCELLED if await self._is_cancelled(vm) else reason)
+                    await end_migration(self._context, row, await self._why_it_ended(vm, reason))
                     return
         self._remove_sockets(vm)
         if not await self._target_has_everything(row):
@@ -132,7 +132,7 @@ class MigrationSource:
             except Problem as problem:
                 if not await self._uses(vm_id, disks):
                     await self._context.host.migrations.cancel(vm_id)  # a copy that a killed process has left
-                    await end_migration(self._context, row, _CANCELLED if await self._is_cancelled(vm_id) else problem)
+                    await end_migration(self._context, row, await self._why_it_ended(vm_id, problem))
                     return
         await propose_until_known(
             self._context, CompleteMigration(vm=vm_id, node=self._context.node, generation=row["generation"])
@@ -146,8 +146,7 @@ class MigrationSource:
 
     async def _copy_disks(self, row: Row, disks: tuple[NewDisk, ...]) -> None:
         vm_id = row["vm"]
-        if row["cancelled"]:
-            raise _CANCELLED
+        self._require_wanted(row)
         vm: DesiredVm = await self._context.read(
             lambda reader: next(vm for vm in desired_vms(reader, self._context) if vm.id == vm_id)
         )
@@ -191,14 +190,25 @@ class MigrationSource:
         domain = find_settled(await self._context.host.domains.observe(), vm)
         return domain is not None and domain.power is PowerState.STOPPED and domain.reason == "migrated"
 
+    def _require_wanted(self, row: Row) -> None:
+        if row["cancelled"]:
+            raise _CANCELLED
+        if self._context.host_shutdown.has_begun():
+            raise host_shuts_down(self._context)
+
+    async def _why_it_ended(self, vm: str, problem: Problem) -> Problem:
+        """The cause of a failed copy, which is not ``problem`` if this node has aborted it."""
+        if await self._is_cancelled(vm):
+            return _CANCELLED
+        return host_shuts_down(self._context) if self._context.host_shutdown.has_begun() else problem
+
     async def _is_cancelled(self, vm: str) -> bool:
         sql = "SELECT 1 FROM vm_migration WHERE vm = ? AND cancelled = 1"
         return await self._context.read(lambda reader: reader.one(sql, (vm,))) is not None
 
     async def _copy(self, row: Row) -> None:
         vm_id, migrations = row["vm"], self._context.host.migrations
-        if row["cancelled"]:
-            raise _CANCELLED
+        self._require_wanted(row)
         if (vm_id, row["generation"]) in self._begun:  # the new disks are no longer empty
             raise _INTERRUPTED
         self._begun.add((vm_id, row["generation"]))

@@ -138,6 +138,7 @@ class ObservedVm(msgspec.Struct, frozen=True):
     full_pool: str = ""  # a pool of its disks without free space; checked for paused guests only
     resumed_ms: int = 0  # when it was last resumed after a full disk had paused it
     request_confirmed: bool = False  # the cluster has confirmed that the present request is not too old
+    host_shuts_down: bool = False  # the host is shutting all guests down
 
 
 def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
@@ -255,6 +256,9 @@ def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple
 def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     """Start or resume the guest of a defined domain, then reboot it if that was requested."""
     domain = observed.domain
+    if observed.host_shuts_down:  # a paused guest could not react to the host's request
+        resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
+        return resume if resume and isinstance(resume[-1], Wait) else (*resume, Wait(message("step.host-shutdown")))
     if domain is None or not _has_guest(domain):
         return (Start("its desired state is on"), Done())
     resume = _plan_resume(desired, observed, domain) if domain.power is PowerState.PAUSED else ()
@@ -281,14 +285,14 @@ def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
 
 def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomain) -> tuple[Step, ...]:
     """Resume a paused guest. One that a full disk paused is resumed when there is space again. One that was paused by
-    hand, or has suspended itself, is resumed by the next request."""
+    hand, or has suspended itself, is resumed by the next request, or when the host shuts down."""
     if domain.reason == "ioerror":
         if observed.full_pool:
             return (FullDisk(observed.full_pool),)
         if observed.now_ms - observed.resumed_ms < RESUME_INTERVAL_MS:
             return (Wait(message("step.full-again"), observed.resumed_ms + RESUME_INTERVAL_MS),)
         return (Start("its disks have free space again"),)
-    if desired.reported_generation >= desired.generation:
+    if desired.reported_generation >= desired.generation and not observed.host_shuts_down:
         return ()
     if domain.reason in _TRANSIENT_PAUSES:
         return (Wait(message("step.paused", why=domain.reason)),)

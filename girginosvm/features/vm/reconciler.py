@@ -212,7 +212,7 @@ class VmReconciler:
         state = self._local_state(vm)
         observed = self._observed_vm(vm, state, host)
         if vm.task is not None:
-            if decode_task(vm.task).has_runner:
+            if decode_task(vm.task).has_runner and not observed.host_shuts_down:  # some tasks start a guest
                 queue.submit(vm.id, partial(self._task_runner.run, vm))
             return None
         # Without a quorum the database does not have the newest generation that was reached.
@@ -260,6 +260,7 @@ class VmReconciler:
             full_pool=min(pools & host.full_pools, default=""),
             wall_ms=self._context.clock.wall_ms(),
             resumed_ms=state.resumed_ms,
+            host_shuts_down=self._context.host_shutdown.has_begun(),
             request_confirmed=state.confirmed_generation == vm.generation,
         )
 
@@ -327,7 +328,7 @@ class VmReconciler:
         reason = await self._context.check_ownership(self._local_state(vm).was_running)
         if reason:
             raise Unavailable("start-unsure", f"cannot start VM {vm.name}: {reason}", retry_after_s=10)
-        return await self._is_current(vm)
+        return await self._is_current(vm) and not self._context.host_shutdown.has_begun()
 
     async def _is_still_requested(self, vm: DesiredVm) -> bool:
         """Whether a request that ends the guest or deletes the VM is the latest one. A node that was unreachable gets

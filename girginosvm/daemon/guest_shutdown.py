@@ -1,0 +1,159 @@
+"""Shuts all guests of this host down. This is what stopping ``girginosvm-guests.service`` does.
+
+It talks to libvirt only, so it works without the agent and without a quorum. docs/adr/0022 has the reasons.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import time
+from typing import Final, NoReturn
+
+from girginosvm.core import settings
+from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.host_shutdown import HostShutdown
+from girginosvm.core.logger import Logger
+from girginosvm.core.root import resolve_root
+from girginosvm.core.settings import Settings
+from girginosvm.daemon.process import raise_open_file_limit
+from girginosvm.hypervisor import systemd_units
+from girginosvm.hypervisor.libvirt.running_guests import Guest, RunningGuests
+
+_POLL_S: Final = 0.5
+# A guest that is still booting misses the request.
+_REPEAT_S: Final = 10.0
+# libvirt may be restarting. One that is stopped is not started again while the host shuts down.
+_LIBVIRT_PATIENCE_S: Final = 20.0
+
+
+class GuestShutdown:
+    """Asks all guests at once, and powers off the VMs of girginosvm that are still on after ``timeout_s``.
+
+    Unmanaged VMs are asked only ``with_unmanaged``, and are never powered off.
+    """
+
+    def __init__(
+        self, guests: RunningGuests, record: HostShutdown, log: Logger, *, timeout_s: float, with_unmanaged: bool
+    ) -> None:
+        self._guests = guests
+        self._record = record
+        self._log = log
+        self._timeout_s = timeout_s
+        self._with_unmanaged = with_unmanaged
+        self._began_s = time.monotonic()
+        self._requests: dict[Guest, asyncio.Task[None]] = {}  # for the guests that are still on
+
+    async def run(self) -> bool:
+        """Return whether all guests are off. Raises HostError if libvirt does not answer."""
+        try:
+            self._record.begin()
+        except OSError as error:  # guests that the agent starts again are better than guests that lose their power
+            self._log.error("guests.not-recorded", detail=str(error))
+        try:
+            await self._update()
+            while True:  # at least twice, since the agent may have been about to start a guest
+                await asyncio.sleep(_POLL_S)
+                await self._update()
+                if not self._requests or self._elapsed_s() >= self._timeout_s:
+                    break
+        finally:
+            for request in self._requests.values():
+                request.cancel()
+        return all(await asyncio.gather(*map(self._end_late_guest, self._requests)))
+
+    async def _update(self) -> None:
+        """Begin to ask the guests that are new, and stop asking those that are off."""
+        guests = [guest for guest in await self._observe() if guest.managed or self._with_unmanaged]
+        for guest in self._requests.keys() - guests:
+            self._requests.pop(guest).cancel()
+            self._log.info("guest.off", vm=guest.name, after_s=round(self._elapsed_s()))
+        for guest in guests:
+            if guest not in self._requests:
+                self._requests[guest] = asyncio.create_task(self._keep_asking(guest))
+
+    async def _observe(self) -> tuple[Guest, ...]:
+        give_up_s = time.monotonic() + _LIBVIRT_PATIENCE_S
+        while True:
+            try:
+                return await self._guests.observe()
+            except HostError:
+                # Guests that were asked get all their time, also if nobody sees them go off.
+                is_waiting = bool(self._requests) and self._elapsed_s() < self._timeout_s
+                if time.monotonic() >= give_up_s and not is_waiting:
+                    raise
+            await asyncio.sleep(_POLL_S)
+
+    async def _keep_asking(self, guest: Guest) -> None:
+        self._log.info("guest.shutting-down", vm=guest.name, managed=guest.managed, timeout_s=self._timeout_s)
+        try:
+            self._record.add_guest(guest.id)
+        except OSError as error:
+            self._log.error("guests.not-recorded", vm=guest.name, detail=str(error))
+        ask, last_error = self._guests.press_power_button, ""
+        while True:
+            try:
+                await ask(guest.id)
+            except HostError as error:
+                if error.detail != last_error:
+                    self._log.warning("guest.not-asked", vm=guest.name, detail=error.detail)
+                last_error = error.detail
+            ask = self._guests.ask_to_shut_down
+            await asyncio.sleep(_REPEAT_S)
+
+    async def _end_late_guest(self, guest: Guest) -> bool:
+        """Return whether the guest is off now."""
+        late = f"it did not shut down within {self._timeout_s:g} s (setting shutdown_timeout)"
+        if not guest.managed:
+            self._log.warning("guest.still-on", vm=guest.name, detail=f"{late}, and loses its power with the host")
+            return False
+        try:
+            await self._guests.power_off(guest.id)
+        except HostError as error:
+            self._log.error("guest.still-on", vm=guest.name, detail=f"{late}; {error.detail}")
+            return False
+        self._log.warning("guest.powered-off", vm=guest.name, detail=late)
+        return True
+
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self._began_s
+
+
+def main(argv: list[str]) -> NoReturn:
+    """Shut the guests down, and end with 0 if all are off."""
+    parser = argparse.ArgumentParser(prog="girginosvm __shut-down-guests", description="Shut all guests down.")
+    parser.add_argument("--root", metavar="DIR", help="use DIR as the file system root (GIRGINOSVM_ROOT; default: /)")
+    root = resolve_root(parser.parse_args(argv).root, os.environ)
+    raise_open_file_limit()
+    log = Logger()
+    are_off = asyncio.run(_shut_down(_load_settings(root, log), log))
+    os._exit(0 if are_off else 1)  # a normal exit would wait for threads whose calls hang in libvirt
+
+
+def _load_settings(root: str, log: Logger) -> Settings:
+    """A mistake in the settings must not cut the power of the guests."""
+    try:
+        return settings.load(root, os.environ)
+    except Problem as problem:
+        log.warning("settings.ignored", detail=f"{problem.detail}; the defaults are used")
+        return Settings(root=root)
+
+
+async def _shut_down(config: Settings, log: Logger) -> bool:
+    if config.witness or config.fake_host:
+        return True
+    # Unmanaged VMs are touched only if they would lose their power otherwise. libvirt-guests stops after this unit.
+    is_going_off = await systemd_units.is_host_going_off()
+    shutdown = GuestShutdown(
+        RunningGuests(config.libvirt_uri),
+        HostShutdown(config.runtime_path()),
+        log,
+        timeout_s=config.shutdown_timeout,
+        with_unmanaged=is_going_off and not await systemd_units.is_active(systemd_units.LIBVIRT_GUESTS_UNIT),
+    )
+    try:
+        return await shutdown.run()
+    except HostError as error:
+        log.error("guests.unknown", detail=f"guests that are still on cannot be shut down: {error.detail}")
+        return False

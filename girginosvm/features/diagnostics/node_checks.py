@@ -185,16 +185,8 @@ def check_shutdown(facts: Facts) -> list[Check]:
     if units.libvirt_guests is not None:
         on_shutdown, on_boot = units.libvirt_guests
         if on_shutdown != "shutdown" or on_boot == "start":
-            results.append(
-                check_result(
-                    "shutdown",
-                    "warn",
-                    "shutdown.libvirt-guests",
-                    "shutdown.libvirt-guests",
-                    shutdown=on_shutdown,
-                    boot=on_boot,
-                )
-            )
+            values = {"shutdown": on_shutdown, "boot": on_boot}
+            results.append(check_result("shutdown", "warn", "shutdown.libvirt-guests", "shutdown.other", **values))
     return results or [check_result("shutdown", "ok", "shutdown.ok")]
 
 

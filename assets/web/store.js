@@ -47,6 +47,8 @@ const LISTS_BY_TABLE = {
   vm_pinning: ["numa"],
   plan: ["plans"],
   node: ["nodes"],
+  node_processor: ["nodes", "protections"],
+  vm_processor: ["protections"],
   node_capability: ["numa"],
   node_away: ["nodes", "protections"],
   node_cordon: ["nodes"],

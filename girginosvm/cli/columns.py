@@ -12,6 +12,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result"),
     "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),
     "node numa": ("node", "numa_node", "cpus", "free_cpus", "free_memory_mb", "free_huge_pages", "disk_io"),
+    "cpu-model list": ("name", "level", "on_all_nodes", "missing_on", "default"),
     "operation results": ("name", "node", "state", "problem"),
     "image list": ("name", "version", "state", "size_bytes", "virtual_gb", "format", "signed", "id"),
     "net list": ("name", "kind", "bridge", "cidr", "gateway", "leased", "free", "id"),

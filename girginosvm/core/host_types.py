@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.core.tuning_types import Tuning
 
 # The serial numbers of a VM's cloud-init seed and of its drive begin with these.
@@ -99,6 +100,8 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     secure_boot: bool = False
     tpm: bool = False
     tuning: Tuning | None = None  # with dedicated cores
+    cpu_model: str = ""  # empty: that of the existing definition, else the host's processor
+    machine_type: str = ""  # empty: that of the existing definition, else the newest
 
     @property
     def drives(self) -> tuple[DiskSpec, ...]:
@@ -143,6 +146,7 @@ class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed
     nics: tuple[ObservedNic, ...] = ()
     persistent: bool = True
     agent_connected: bool = False
+    processor: GuestProcessor | None = None  # of the guest; of the definition while it is off
 
 
 class MigrationSpec(msgspec.Struct, frozen=True, kw_only=True):

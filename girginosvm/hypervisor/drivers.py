@@ -25,6 +25,7 @@ from girginosvm.core.host_types import (
     VolumeSpec,
 )
 from girginosvm.core.leases import LeaseSpec, ObservedLease
+from girginosvm.core.processor_types import HostProcessor
 from girginosvm.core.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.tuning_types import HostCapabilities
 from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
@@ -303,6 +304,10 @@ class Facts(Protocol):
 
     async def capabilities(self) -> HostCapabilities:
         """Return the NUMA nodes, and what the host's QEMU supports."""
+        ...
+
+    async def processor(self) -> HostProcessor:
+        """Return the CPU features, CPU models and machine types that guests can get."""
         ...
 
     def name_servers(self) -> tuple[str, ...]:

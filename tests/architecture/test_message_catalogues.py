@@ -107,6 +107,7 @@ def test_failed_checks_have_advice() -> None:
 MESSAGE_SOURCES = (
     "features/ha/decision.py",
     "features/ha/queries.py",
+    "features/processor/overview.py",
     "features/migration/start.py",
     "features/migration/reports.py",
     "core/feature_levels.py",
@@ -124,7 +125,7 @@ def test_message_codes_match_catalogue() -> None:
         code
         for path in MESSAGE_SOURCES
         for code in re.findall(
-            r'(?<!permission=)"((?:step|level|acceleration|fault|ha)\.[a-z-]+)"',
+            r'(?<!permission=)"((?:step|level|acceleration|fault|ha|processor)\.[a-z-]+)"',
             (PACKAGE / path).read_text(encoding="utf-8"),
         )
     }

@@ -18,8 +18,8 @@ from tests.architecture.test_message_catalogues import catalogue
 ROOT = Path(__file__).parents[2]
 # Former words for VM and for people, and what everybody calls a virtual machine anyway.
 FORMER_WORDS = re.compile(
-    r"(?<!virtual[ -])(?<!state )(?<!build )\bmachines?\b(?! (?:type|code))"
-    r"|\b(?:nobody|somebody|anybody|whoever|makine(?:ler)?)\b",
+    r"(?<!virtual[ -])(?<!state )(?<!build )\bmachines?\b(?![ -](?:type|code))"
+    r"|\b(?:nobody|somebody|anybody|whoever|makine(?:ler)?(?! tür))\b",
     re.I,
 )
 # An operator is "operatör", "küme" is only the cluster and never a group, and "-ler" is followed by a dotted i.
@@ -51,6 +51,7 @@ def texts() -> Iterator[tuple[str, str]]:
 def test_former_words_are_found(word: str) -> None:
     assert FORMER_WORDS.search(f"the {word} is off")
     assert not FORMER_WORDS.search("a virtual machine of the machine type q35")
+    assert not FORMER_WORDS.search("--machine-type, makine türü")
 
 
 def test_users_read_one_word_for_each_concept() -> None:

@@ -14,7 +14,6 @@ import pytest
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host_types import Firmware, ObservedNic, PowerState
 from girginosvm.features.vm import serial_log
-from girginosvm.hypervisor.libvirt.domain_xml import machine_type
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, LibvirtTestDriver, QemuDriver, wait_until
 
 DRIVERS = (FakeDriver, LibvirtTestDriver, QemuDriver)
@@ -416,10 +415,7 @@ async def test_redefined_domain_keeps_machine_type(driver: QemuDriver, host: Any
         connection.defineXML(re.sub(r"pc-q35-[\w.]+", older_type, domain.XMLDesc(2)))
 
     async def current_type() -> str:
-        xml = await driver.connection.call(
-            "reading the XML", lambda connection: connection.lookupByUUIDString(spec.id).XMLDesc(2)
-        )
-        return machine_type(xml)
+        return (await driver.observe(spec.id)).processor.machine_type
 
     await driver.domains.define(spec)
     assert await current_type() not in ("q35", older_type)

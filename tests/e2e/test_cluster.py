@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from girginosvm.hypervisor.libvirt.processor_xml import ORIGIN_URI
 from tests.support.lab import loop_lvm
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.lab_node import CommandError
@@ -186,14 +187,16 @@ def test_moved_vm_is_reverted_to_snapshot_of_its_former_host(
     node("vm", "snapshot", "revert", "on-h2", "--name", "before", "--yes")
     wait_until(lambda: host.answers_ping(address), 30, "the guest to continue")
     assert host.fetch_page(address, "/boots") == boots
+    domain = f"on-h2-{node('vm', 'show', 'on-h2')['id'][:8]}"
+    assert " avx2 " in host.run("virsh", "metadata", domain, ORIGIN_URI, "--live").stdout
     node("vm", "snapshot", "rm", "on-h2", "--name", "before", "--yes")
     assert not list((host.root / "var/lib/girginosvm/storage").glob("*.memory"))
 
 
-def test_uefi_variables_move_with_vm(voting_cluster: LabCluster, vm_addresses: dict[str, str]) -> None:
+def test_uefi_variables_and_cpu_model_move_with_vm(voting_cluster: LabCluster, vm_addresses: dict[str, str]) -> None:
     cluster, node = voting_cluster, voting_cluster.nodes["h2"]
     options = ("--image", "tiny", "--network", "lab", "--memory", "128", "--firmware", "uefi", "--node", "h2")
-    node("vm", "create", "--name", "uefi", *options)
+    node("vm", "create", "--name", "uefi", "--cpu-model", "westmere", *options)
     vm = node.wait_state("uefi", "running")
     # The image boots with BIOS only, so the firmware stores its boot entries and starts its shell.
     wait_until(lambda: "Shell>" in node.run_text("vm", "serial", "uefi"), 180, "the shell of the firmware")
@@ -201,6 +204,11 @@ def test_uefi_variables_move_with_vm(voting_cluster: LabCluster, vm_addresses: d
     variables = cluster.hosts["h2"].run("sha256sum", file).stdout
     migrate(cluster, "uefi", "h1")
     assert cluster.hosts["h1"].run("sha256sum", file).stdout == variables
+    moved, definition = node("vm", "show", "uefi"), cluster.hosts["h1"].run("virsh", "dumpxml", vm["id"]).stdout
+    assert (moved["cpu_model"], moved["restart_needed"]) == ("Westmere", False)
+    assert all(
+        part in definition for part in (">Westmere</model>", f"machine='{moved['machine_type']}'", 'vendor="AMD"')
+    )
 
 
 def test_vm_moves_to_volume_group_and_back(voting_cluster: LabCluster, vm_addresses: dict[str, str]) -> None:

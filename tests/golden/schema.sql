@@ -186,6 +186,7 @@ CREATE TABLE node_domain (node TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, W
 CREATE TABLE node_load (
   node TEXT PRIMARY KEY, memory_bytes INTEGER NOT NULL, vcpus INTEGER NOT NULL, vms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE node_processor (node TEXT PRIMARY KEY, processor TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_release (
   node TEXT PRIMARY KEY, release TEXT NOT NULL, level INTEGER NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -235,6 +236,7 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
 CREATE TRIGGER pinning_replica_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
     UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);
@@ -337,7 +339,7 @@ END;
 CREATE TABLE snapshot (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, note TEXT NOT NULL,
   consistency TEXT NOT NULL, memory_path TEXT NOT NULL, hardware TEXT NOT NULL, schedule TEXT NOT NULL,
-  pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (vm, name)
+  pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL, processor TEXT NOT NULL DEFAULT '', UNIQUE (vm, name)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
@@ -407,6 +409,9 @@ CREATE TRIGGER vm_parts_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_task WHERE vm = old.id;
   DELETE FROM vm_option WHERE vm = old.id;
   DELETE FROM vm_restart WHERE vm = old.id;
+END;
+CREATE TRIGGER vm_processor_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM vm_processor WHERE vm = old.id;
 END;
 CREATE TABLE vm (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL, project TEXT NOT NULL,
@@ -494,6 +499,9 @@ CREATE TABLE vm_pinning (
   huge_bytes INTEGER NOT NULL, PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_pinning_node ON vm_pinning (node);
+CREATE TABLE vm_processor (
+  vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL

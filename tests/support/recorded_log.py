@@ -56,6 +56,7 @@ from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_plans import record_plans
+from tests.support.recorded_processors import record_processors
 from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_vm_changes import record_vm_changes
 
@@ -79,6 +80,7 @@ def record_log(engine: Engine) -> None:
         record_unmanaged_vms,
         record_vm_changes,
         record_plans,
+        record_processors,
         record_users,
         record_members,
         record_centers,

@@ -13,6 +13,7 @@ import { mayOpenForm } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
 import { LIMITS, planNote, sizeText } from "./plans.js";
+import { offerModels } from "./processors.js";
 
 const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);
 const planDisk = (values) => findByName("plans", values.plan)?.disk_gb ?? 0;
@@ -145,7 +146,10 @@ const FORMS = {
     groups: ["what", "size", "network", "guest", "notes"],
     overrides: { plan: { "x-form": { group: "size", empty: "vm-plan.custom" }, describe: sizeText } },
     locks: sizeOfPlan,
-    prepare: fillDiskFromPlan,
+    prepare(fields) {
+      fillDiskFromPlan(fields);
+      offerModels(fields);
+    },
     needs: ["images", "networks", "pools", "nodes", "vms", "plans"],
     list: "vms",
     button: "create.name",
@@ -270,6 +274,7 @@ const PLACEMENT_FIELDS = [
   "firmware",
   "secure_boot",
   "tpm",
+  "cpu_model",
   "network",
   "project",
   "node",

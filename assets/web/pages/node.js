@@ -16,6 +16,7 @@ import { to } from "../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../store.js";
 import { roleOf, unreachableText } from "./cluster.js";
 import { isEvacuated, nodeActions } from "./node_actions.js";
+import { loadProcessor, processorSection } from "./processors.js";
 
 const MAX_VM_LINES = 40;
 
@@ -24,10 +25,14 @@ export function nodePage(name) {
   const top = h("div");
   const mainColumn = h("div", { class: "stack" });
   const sideColumn = h("div", { class: "stack" });
-  const layout = [top, h("div", { class: "two-columns" }, mainColumn, sideColumn)];
+  // It has a place of its own, so that its unfolded lists stay open when the VMs change.
+  const processorPlace = h("div", { class: "stack" });
+  const columns = [h("div", { class: "stack" }, mainColumn, processorPlace), sideColumn];
+  const layout = [top, h("div", { class: "two-columns" }, columns)];
   const element = h("div", { class: "page" });
   const fingerprints = new Map();
   let usage = null;
+  let processorOf = "";
 
   /** Replace the content of `container` only if it differs, so that an open menu stays open. */
   function replaceContent(container, ...elements) {
@@ -55,6 +60,18 @@ export function nodePage(name) {
     replaceContent(mainColumn, vmsSection(node, vms), factsSection(node));
     replaceContent(sideColumn, capacitySection(node), numaSection(node), membershipSection(node));
     drawUsage(node);
+    updateProcessor(node);
+  }
+
+  /** The processor is loaded again when the node's row suggests that it has changed. */
+  function updateProcessor(node) {
+    const versions = [node.id, node.cpu_level, node.kernel, node.libvirt, node.qemu].join();
+    if (!node.cpu_level || versions === processorOf) return;
+    processorOf = versions;
+    loadProcessor(node.id).then(
+      (processor) => replaceContent(processorPlace, processorSection(processor)),
+      () => {},
+    );
   }
 
   /** The node itself has the data of the graphs. */

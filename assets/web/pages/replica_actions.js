@@ -13,17 +13,23 @@ import { path, sendAction, targetChoice } from "./vm_actions.js";
 /** Keep the disks of a VM on a second node, too. */
 export function replicate(vm) {
   const target = targetChoice(vm);
+  const failoverOnly = h("input", { type: "checkbox", name: "failover_only" });
+  const requestBody = (form) => ({ ...target.requestBody(form), ...(failoverOnly.checked && { failover_only: true }) });
   confirm({
     title: t("replicate.title", { name: vm.name }),
     button: t("replicate.do"),
     equivalent: (form) => ({
-      line: `girginosvm ha prepare ${vm.name}${target.flags(form)}`,
+      line: `girginosvm ha prepare ${vm.name}${target.flags(form)}${failoverOnly.checked ? " --failover-only" : ""}`,
       method: "POST",
       path: path(vm, "replicas"),
-      body: target.requestBody(form),
+      body: requestBody(form),
     }),
-    body: [h("p", {}, t("replicate.say", { name: vm.name })), target.fields],
-    action: (form) => sendAction(vm, "replicas", target.requestBody(form), "said.replicate"),
+    body: [
+      h("p", {}, t("replicate.say", { name: vm.name })),
+      target.fields,
+      h("label", { class: "checkbox" }, failoverOnly, h("span", {}, t("replicate.failover-only"))),
+    ],
+    action: (form) => sendAction(vm, "replicas", requestBody(form), "said.replicate"),
   });
 }
 

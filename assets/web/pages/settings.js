@@ -13,6 +13,7 @@ import { isAllowed, mayOpenForm } from "../permissions.js";
 import { to } from "../router.js";
 import { loadState, reloadSoon, rowsOf, watch } from "../store.js";
 import { planLine } from "./plans.js";
+import { defaultModelSection } from "./processors.js";
 import { retentionSection } from "./retention.js";
 
 const label = (text, input) => h("label", { class: "field" }, h("span", {}, text), input);
@@ -215,6 +216,7 @@ function listSection(kind, title, lineOf, emptyText, add, address) {
 export function settingsPage() {
   const element = h("div", { class: "page" });
   const retention = retentionSection();
+  const cpuModel = defaultModelSection();
   let account = null;
   let sessions = [];
   const loadSessions = () =>
@@ -266,6 +268,7 @@ export function settingsPage() {
           t("vm-plan.create"),
           to("settings", "plans", "new"),
         ),
+        cpuModel,
         isAllowed("user.read") &&
           listSection(
             "users",

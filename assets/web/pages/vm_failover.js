@@ -49,6 +49,7 @@ export function failoverSection(vm) {
       "dl",
       { class: "facts" },
       fact(t("col.standby"), standby && h("a", { class: "link", href: to("nodes", standby) }, standby)),
+      fact(t("failover.migration"), protection.warnings?.length > 0 && t("failover.no-migration", { standby })),
       fact(t("col.priority"), number(priority)),
       fact(t("failover.count"), failovers > 0 && t("failover.last-hour", { n: number(failovers) })),
       fact(t("failover.held-until"), heldUntil && timeOfDay(Date.parse(heldUntil))),

@@ -6,17 +6,19 @@ import { get } from "../http.js";
 import { t } from "../i18n.js";
 import { reloadSoon, rowsOf } from "../store.js";
 import { LIMITS, planNote, sizeText } from "./plans.js";
+import { loadModels, loadProcessor, modelChoices } from "./processors.js";
 import { path } from "./vm_actions.js";
 import { described, showFailure, vmDialog } from "./vm_dialog.js";
 
 const GROUPS = {
   what: ["name", "plan", "vcpu", "memory_mb"],
   boot: ["firmware", "secure_boot", "tpm", "iso", "boot"],
+  processor: ["cpu_model", "machine_type"],
   limits: LIMITS,
   notes: ["tags", "notes", "external_id"],
 };
-const OWN_HINTS = { firmware: "new-firmware", secure_boot: "new-secure-boot" };
-const HARDWARE = ["plan", "vcpu", "memory_mb", ...GROUPS.boot, ...LIMITS];
+const OWN_HINTS = { firmware: "new-firmware", secure_boot: "new-secure-boot", cpu_model: "new-cpu-model" };
+const HARDWARE = ["plan", "vcpu", "memory_mb", ...GROUPS.boot, ...GROUPS.processor, ...LIMITS];
 const ON_STATES = ["starting", "running", "paused", "stopping"];
 
 function isoChoices(present) {
@@ -43,7 +45,7 @@ const withoutEmptyNumbers = (values) =>
   );
 
 /** The present values are the defaults of the form, so only changed ones are sent. */
-function settingsDialog(vm, plans) {
+function settingsDialog(vm, plans, models, machineTypes) {
   const newPlan = (name) => (name === vm.plan ? undefined : plans.find((plan) => plan.name === name));
   const isOn = () => ON_STATES.includes((rowsOf("vms").get(vm.id) ?? vm).state);
   // Whether a field has a value that the VM cannot get while it is on.
@@ -76,9 +78,13 @@ function settingsDialog(vm, plans) {
   const overrides = Object.fromEntries(fields);
   overrides.iso.choices = isoChoices(vm.iso);
   overrides.plan.choices = planChoices(vm, plans);
+  overrides.cpu_model.choices = modelChoices(models, vm.cpu_model);
+  overrides.machine_type.choices = [...new Set([...machineTypes, vm.machine_type])].map((name) => [name, name]);
+  // Before its node has reported them, neither can be changed.
+  const without = vm.machine_type ? [] : GROUPS.processor;
   const formOptions = vm.adopted
     ? { groups: ["what", "notes"], without: HARDWARE, overrides }
-    : { groups: ["what", "boot"], folded: ["limits", "notes"], overrides, consequences, locks };
+    : { groups: ["what", "boot"], folded: ["processor", "limits", "notes"], without, overrides, consequences, locks };
   vmDialog(vm, "ChangeVm", "vm-set", {
     ...(vm.adopted && { text: t("adopted.say") }),
     formOptions,
@@ -95,11 +101,13 @@ function settingsDialog(vm, plans) {
   });
 }
 
-export const changeSettings = (vm) =>
-  Promise.all([get(path(vm)), get("/v1/plans?sort=vcpu&limit=1000")]).then(
-    ([details, plans]) => settingsDialog(details, plans.items),
-    showFailure,
-  );
+async function openSettings(vm) {
+  const [details, plans] = await Promise.all([get(path(vm)), get("/v1/plans?sort=vcpu&limit=1000")]);
+  const [models, processor] = details.machine_type ? await Promise.all([loadModels(), loadProcessor(details.node)]) : [];
+  settingsDialog(details, plans.items, models ?? [], processor?.machine_types ?? []);
+}
+
+export const changeSettings = (vm) => openSettings(vm).catch(showFailure);
 
 /** `snapshot`: the name of the one to copy; without it, the present state. */
 export function cloneVm(vm, snapshot = "") {

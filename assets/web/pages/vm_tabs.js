@@ -16,6 +16,7 @@ import { errorText, number, t, timeOfDay, translate } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, stream } from "../store.js";
 import { limitsText, sizeText } from "./plans.js";
+import { modelText } from "./processors.js";
 import { migrationOf } from "./vm_actions.js";
 import {
   addDiskButton,
@@ -146,12 +147,14 @@ export function summaryTab(vm, details) {
     fact(t("col.node"), vm.node && nodeLink(vm.node)),
     fact(t("field.plan"), vm.plan),
     fact(t("fact.size"), sizeText(vm)),
+    fact(t("field.cpu_model"), modelText(details?.cpu_model)),
     details?.pinning && pinningFacts(details.pinning),
     fact(t("col.disk"), vm.disk_gb ? `${number(vm.disk_gb)} GiB` : ""),
     fact(t("col.address"), (vm.addresses ?? []).join(", ")),
     fact(t("field.network"), vm.network),
     fact(t("col.image"), vm.image),
     fact(t("fact.firmware"), vm.firmware?.toUpperCase()),
+    fact(t("field.machine_type"), details?.machine_type),
     // girginosvm does not know these of an adopted VM.
     details && !vm.adopted && [
       vm.firmware === "uefi" && fact(t("field.secure_boot"), switchText(details.secure_boot)),

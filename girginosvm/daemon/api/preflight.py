@@ -103,7 +103,12 @@ async def add_pool(command: AddPool, actor: Actor, context: NodeContext) -> Comm
 
 async def create_replicas(command: PrepareVm, _: Actor) -> Command:
     """Return the command that replicates the disks, with a new secret for the connection of both nodes."""
-    return CreateReplicas(vm=command.vm, target=command.target, secret=secrets.token_hex(_REPLICA_SECRET_BYTES))
+    return CreateReplicas(
+        vm=command.vm,
+        target=command.target,
+        failover_only=command.failover_only,
+        secret=secrets.token_hex(_REPLICA_SECRET_BYTES),
+    )
 
 
 def default_to_this_node(node: str) -> Callable[[Any, Actor], Awaitable[Command]]:

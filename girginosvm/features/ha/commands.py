@@ -23,6 +23,9 @@ from girginosvm.state.tx import Tx
 Target = Annotated[
     str, field("Node for the second copy; empty: the cluster chooses one.", resource="node", max_length=253)
 ]
+FailoverOnly = Annotated[
+    bool, field("Accept a node on which the VM can boot, but whose processor allows no live migration.", since=2)
+]
 
 
 @action(
@@ -33,7 +36,7 @@ Target = Annotated[
     audit="replicate the disks of VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
     examples=("girginosvm ha prepare web01", "girginosvm ha prepare web01 --target node2"),
 )
 class PrepareVm(Command, frozen=True, kw_only=True):
@@ -43,6 +46,7 @@ class PrepareVm(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     target: Target = ""
+    failover_only: FailoverOnly = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         raise Conflict("not-looked-up", "the secret of the connection was not created before the command was proposed")
@@ -55,7 +59,7 @@ class PrepareVm(Command, frozen=True, kw_only=True):
     audit="replicate the disks of VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
 )
 class CreateReplicas(Command, frozen=True, kw_only=True):
     """Sent by the node that received the request of a user."""
@@ -63,6 +67,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
     vm: VmRef
     target: Target = ""
     secret: Annotated[str, field("Both nodes prove to each other that they know it.", max_length=400, secret="seal")]
+    failover_only: FailoverOnly = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
@@ -76,7 +81,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         if self.target == row["node"]:
             name = nodes.node_name(tx, row["node"])
             raise Conflict("same-node", f"VM {row['name']} is on node {name}; the second copy needs another node")
-        second = choose_node(tx, row, target=self.target).node
+        second = self._choose_standby(tx, row)
         disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
         tx.insert(
             "replica_set",
@@ -106,9 +111,19 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row["name"], nodes=names))
         return start_disk_copy(tx, row, kind="vm.replicate", pool=disks[0]["pool"])
 
+    def _choose_standby(self, tx: Tx, row: Row) -> str:
+        """A failover only boots the VM there, but the standby node is also the only target of a migration."""
+        try:
+            return choose_node(tx, row, target=self.target, live=not self.failover_only).node
+        except Conflict as conflict:
+            if conflict.code != "cpu-incompatible" or self.failover_only:
+                raise
+            hint = f"{conflict.hint}; or add --failover-only, if the VM need not migrate while it runs"
+            raise Conflict("cpu-incompatible", conflict.detail, hint=hint) from conflict
+
     def _add_copy(self, tx: Tx, row: Row) -> OperationStarted:
         """Replace a copy whose node was removed. The VM's node sends it everything."""
-        second = choose_node(tx, row, target=self.target).node
+        second = self._choose_standby(tx, row)
         port = replicas.free_port(tx, row["node"], second)
         replicas.end_protection(tx, row["id"])
         tx.execute("UPDATE replica_set SET port = ? WHERE vm = ?", (port, row["id"]))

@@ -14,13 +14,14 @@ from girginosvm.features.ha.policy import Policy
 RECONNECT_MS: Final = 3000
 
 
-class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True):
+class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Everything that a decision depends on.
 
     ``node`` has the VM, ``standby`` the other copy of its disks. ``unreachable_ms``: how long the leader has been
     without the node; null while it is online. ``protected``: the node writes nothing without the standby node, and
     the VM's interfaces need a lease. ``lease_left_ms``: how long they may still have one. ``failed_nodes``: other nodes
-    whose VMs were taken over in the last minute.
+    whose VMs were taken over in the last minute. ``missing_cpu_model`` and ``missing_machine_type``: the VM's, if the
+    standby node does not offer them.
     """
 
     node: str
@@ -39,6 +40,8 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True):
     missing_memory_bytes: int
     address_taken: bool
     failed_nodes: int
+    missing_cpu_model: str = ""
+    missing_machine_type: str = ""
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -81,6 +84,8 @@ def obstacles(facts: FailoverFacts, policy: Policy) -> list[Message]:
             facts.missing_memory_bytes > 0,
             message("ha.memory", standby=standby, size=format_size(facts.missing_memory_bytes)),
         ),
+        (facts.missing_cpu_model, message("ha.cpu-model", standby=standby, model=facts.missing_cpu_model)),
+        (facts.missing_machine_type, message("ha.machine-type", standby=standby, type=facts.missing_machine_type)),
         (facts.address_taken, message("ha.address", standby=standby)),
         (facts.failed_nodes >= policy.max_nodes_per_min, message("ha.rate", count=policy.max_nodes_per_min)),
     )

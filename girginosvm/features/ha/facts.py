@@ -9,6 +9,8 @@ from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.policy import has_enough_nodes
 from girginosvm.features.migration.start import address_conflict
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import missing_settings
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -57,6 +59,7 @@ def load_facts(db: Reader | Tx, row: Row, now_ms: int, *, taken_bytes: int = 0) 
         "SELECT DISTINCT node FROM ha_decision WHERE action = 'failover' AND at_ms > ? AND node <> ? ORDER BY node",
         (now_ms - _RATE_WINDOW_MS, row["node_name"]),
     )
+    missing = missing_settings(processors.host_processor(db, row["standby"]), processors.get_settings(db, row["id"]))
     return FailoverFacts(
         node=row["node_name"],
         standby=row["standby_name"],
@@ -74,6 +77,8 @@ def load_facts(db: Reader | Tx, row: Row, now_ms: int, *, taken_bytes: int = 0) 
         missing_memory_bytes=max(0, row["memory_bytes"] + taken_bytes - row["free_bytes"]),
         address_taken=bool(address_conflict(db, row["id"], row["standby"])),
         failed_nodes=len(failed),
+        missing_cpu_model=missing.cpu_model,
+        missing_machine_type=missing.machine_type,
     )
 
 

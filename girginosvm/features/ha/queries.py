@@ -24,6 +24,8 @@ from girginosvm.features.ha.facts import (
     recent_failovers,
 )
 from girginosvm.features.ha.policy import Policy, load_policy
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import lacks_to_continue
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -58,6 +60,13 @@ def _with_cause(reader: Reader, row: Row, reason: Message) -> Message:
     return message("ha.problem", node=row["node_name"], why=report["problem"]) if report else reason
 
 
+def _migration_warnings(reader: Reader, row: Row) -> list[Message]:
+    guest, standby = processors.guest_processor(reader, row), processors.host_processor(reader, row["standby"])
+    if guest and standby and lacks_to_continue(standby, guest):
+        return [message("ha.no-migration", standby=row["standby_name"])]
+    return []
+
+
 def all_protections(reader: Reader) -> list[responses.Protection]:
     """The protection of each VM with replicated disks."""
     return _protections(reader, reader.all(_REPLICATED + " ORDER BY vm.id")) if reader.level >= 2 else []
@@ -70,6 +79,7 @@ def _protections(reader: Reader, rows: list[Row]) -> list[responses.Protection]:
     for row in rows:
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row["node"], row["standby"]).get(row["id"], 0))
         reasons = [_with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
+        warnings = _migration_warnings(reader, row)
         states = {"paused": facts.paused, "held": facts.held, "stopped": not facts.running, "unprotected": reasons}
         items.append(
             responses.Protection(
@@ -78,8 +88,9 @@ def _protections(reader: Reader, rows: list[Row]) -> list[responses.Protection]:
                 node=facts.node,
                 standby=facts.standby,
                 state=next((state for state, applies in states.items() if applies), "protected"),
-                detail="; ".join(reason.text for reason in reasons),
+                detail="; ".join(reason.text for reason in (*reasons, *warnings)),
                 messages=reasons,
+                warnings=warnings,
                 priority=row["priority"],
                 failovers=recent_failovers(reader, row, now_ms),
                 held_until=_time(row["held_until_ms"] if facts.held else 0),

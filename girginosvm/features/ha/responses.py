@@ -19,7 +19,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     """Whether ``standby`` would take a VM over if ``node`` failed now.
 
     ``state``: protected, unprotected, paused, held or stopped. ``detail`` and ``messages``: all reasons against it.
-    ``failovers``: those of the last hour that count towards a hold.
+    ``failovers``: those of the last hour that count towards a hold. ``warnings``: why the processor of
+    ``standby`` allows no live migration; that does not prevent a failover.
     """
 
     id: str
@@ -32,6 +33,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     priority: int
     failovers: int
     held_until: str
+    warnings: list[Message] = []
 
 
 class Protections(msgspec.Struct, frozen=True):

@@ -12,6 +12,8 @@ from girginosvm.core.units import MIB
 from girginosvm.features.hardware.plan_change import rebook
 from girginosvm.features.image import service as images
 from girginosvm.features.pinning.service import find_pinning
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.capacity import require_capacity, require_cpus
@@ -53,21 +55,22 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/settings",
     cli="vm set",
     permission="vm.change",
-    summary="Change the size, name, firmware, limits or ISO image of a VM",
+    summary="Change the size, name, processor, firmware, limits or ISO image of a VM",
     audit="change VM {vm}",
     response=VmChanged,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
     examples=(
         "girginosvm vm set web01 --vcpu 4 --memory 8GiB",
         "girginosvm vm set web01 --disk-iops 2000 --network-mbit-s 100",
         "girginosvm vm set web01 --iso systemrescue --boot iso",
+        "girginosvm vm set web01 --cpu-model default --machine-type latest",
     ),
 )
 class ChangeVm(Command, frozen=True, kw_only=True):
-    """What you leave out stays. A running guest gets other vCPUs, memory and firmware, a boot order and its first ISO
-    image with `vm reboot`, or at its next start; everything else at once. For dedicated cores, Secure Boot and the TPM
-    the VM has to be off."""
+    """What you leave out stays. A running guest gets other vCPUs, memory and firmware, a CPU model, a machine type, a
+    boot order and its first ISO image with `vm reboot`, or at its next start; everything else at once. For dedicated
+    cores, Secure Boot and the TPM the VM has to be off."""
 
     vm: VmRef
     name: Annotated[Name | None, field("New name.")] = None
@@ -107,6 +110,12 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         Annotated[str, msgspec.Meta(max_length=63)] | None, field('ISO image in its drive; "": none.', resource="image")
     ] = None
     boot: Annotated[Literal["disk", "iso"] | None, field("What the firmware tries first.")] = None
+    cpu_model: Annotated[
+        processors.QemuName | None, field("Processor: host, default, or a model of `cpu-model list`.", since=2)
+    ] = None
+    machine_type: Annotated[
+        processors.QemuName | None, field("Version of the virtual board: latest, or one of `node cpu`.", since=2)
+    ] = None
 
     def changes(self) -> list[str]:
         """The names of the given settings."""
@@ -132,15 +141,17 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             tasks.get_own_vm(tx, self.vm)
         size = self._size(tx, row, plan, options)
         is_resized = any(row[name] != value for name, value in size.items())
+        has_new_processor = self._set_processor(tx, row)
         is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
         needs_restart = tasks.has_guest(tx, self.vm) and (
             is_resized
+            or has_new_processor
             or (bool(options.iso), options.boots_iso) not in ((bool(before.iso), before.boots_iso), (False, False))
         )
         if (stored := msgspec.structs.replace(options, **_live_part(before))) != before:
             store_options(tx, self.vm, stored)
         operation = ""
-        if options == stored or is_resized or is_redefined:
+        if options == stored or is_resized or is_redefined or has_new_processor:
             operation = set_desired(tx, row, ApplyOptions.kind, power=tasks.kept_power(tx, row), **size)
         if options != stored:
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
@@ -181,6 +192,21 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if changes_firmware:
             _require_firmware_on_all_nodes(tx, row, options)
         return changes_cores or changes_firmware
+
+    def _set_processor(self, tx: Tx, row: Row) -> bool:
+        """Store the CPU model and the machine type. Returns whether one of them has changed."""
+        if self.cpu_model is None and self.machine_type is None:
+            return False
+        before, node_ids = processors.get_settings(tx, self.vm), (row["node"], *replicas.replica_nodes(tx, self.vm))
+        settings = ProcessorSettings(
+            cpu_model=processors.find_model(tx, self.cpu_model) if self.cpu_model else before.cpu_model,
+            machine_type=processors.find_machine_type(tx, self.machine_type, node_ids)
+            if self.machine_type
+            else before.machine_type,
+        )
+        processors.require_startable(tx, settings, node_ids)
+        processors.store_settings(tx, self.vm, settings)
+        return settings != before
 
     def _set_labels(self, tx: Tx, row: Row) -> None:
         if self.name not in (None, row["name"]):

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
-from girginosvm.features.migration.start import start_migration
+from girginosvm.features.migration.start import has_target, start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 # Migrations from and to one node at a time. More of them share its network and disks, and each takes longer.
@@ -20,13 +22,13 @@ RETRY_MS: Final = 10 * 60 * 1000
 
 Vm = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
-_MOVABLE: Final = f"""SELECT vm.id FROM vm JOIN vm_found f ON f.vm = vm.id
+_MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE {{condition}} AND vm.power = 'on' AND vm.doomed = '' AND vm.adopted = 0 AND f.state = 'running'
   AND f.generation = vm.generation AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
   AND NOT ifnull((SELECT o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS}
     FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
     ORDER BY o.created_index DESC, o.id LIMIT 1), 0)
-  ORDER BY vm.memory_bytes, vm.id LIMIT ?"""
+  ORDER BY vm.memory_bytes, vm.id"""
 
 
 def is_evacuated(db: Reader | Tx, node: str) -> bool:
@@ -87,10 +89,16 @@ def next_moves(reader: Reader, node: str) -> tuple[Command, ...]:
     running = reader.all("SELECT count(*) AS count FROM vm_migration WHERE ? IN (source, target)", (node,))[0]["count"]
     free = max(0, MAX_PARALLEL - int(running))
     if is_evacuated(reader, node):
-        rows = reader.all(_MOVABLE.format(condition="vm.node = ?"), (node, free))
+        rows = _first_to_move(reader, reader.all(_MOVABLE.format(condition="vm.node = ?"), (node,)), free)
         return tuple(MoveVmAway(vm=row["id"], node=node) for row in rows)
     if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
         return ()
     condition = "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?"
-    rows = reader.all(_MOVABLE.format(condition=condition), (node, node, free))
+    rows = _first_to_move(reader, reader.all(_MOVABLE.format(condition=condition), (node, node)), free, target=node)
     return tuple(BringVmBack(vm=row["id"], node=node) for row in rows)
+
+
+def _first_to_move(reader: Reader, rows: list[Row], count: int, *, target: str = "") -> list[Row]:
+    """The first ``count`` VMs. Those that no node can take come last, so that they do not hold up the others."""
+    movable = list(islice((row for row in rows if has_target(reader, row, target=target)), count))
+    return [*movable, *(row for row in rows if row not in movable)][:count]

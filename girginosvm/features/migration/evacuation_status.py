@@ -11,7 +11,7 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated
-from girginosvm.features.migration.start import address_conflict, placement_request
+from girginosvm.features.migration.start import address_conflict, placement_request, standby_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import explain, main_reason, summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
@@ -197,7 +197,7 @@ class _Planner:
     def place(self, row: Row, *, target: str = "") -> _Reason | None:
         """Reserve a node for a running VM. Returns why it cannot move, if that is so."""
         try:
-            request = placement_request(self._reader, row, target=target)
+            request = placement_request(self._reader, row, target=target or standby_of(self._reader, row))
         except Conflict as conflict:
             return _Reason(code=conflict.code, detail=conflict.detail)
         pools = {

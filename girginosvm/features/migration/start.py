@@ -11,12 +11,13 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
+from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
-from girginosvm.features.vm.requirements import with_requirements
+from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.service import (
     OperationStarted,
     get_vm,
@@ -30,8 +31,11 @@ from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
-def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str = "") -> PlacementRequest:
-    """What the VM needs on another node. Raises Conflict ``migration-unsupported``."""
+def placement_request(
+    db: Reader | Tx, row: Row, *, target: str = "", pool: str = "", live: bool = True
+) -> PlacementRequest:
+    """What the VM needs on another node. ``live``: its guest continues there, and does not only boot. Raises
+    Conflict ``migration-unsupported``."""
     disks = db.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (row["id"],))
     if row["adopted"] or any(not disk["pool"] for disk in disks):
         raise Conflict(
@@ -56,13 +60,31 @@ def placement_request(db: Reader | Tx, row: Row, *, target: str = "", pool: str 
             db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row["id"]))
         ),
     )
-    return with_requirements(db, request, get_options(db, row["id"]), pinnings.demand_of(db, row), row["id"])
+    request = with_requirements(db, request, get_options(db, row["id"]), pinnings.demand_of(db, row), row["id"])
+    guest = processors.guest_processor(db, row) if live else None
+    return with_processor(db, request, processors.get_settings(db, row["id"]), guest)
 
 
-def choose_node(tx: Tx, row: Row, *, target: str = "", pool: str = "") -> PlacementResult:
+def standby_of(db: Reader | Tx, row: Row) -> str:
+    """The other node with a copy of the VM's disks, which is the only one that it can move to; empty without one."""
+    return next((node for node in replicas.replica_nodes(db, row["id"]) if node != row["node"]), "")
+
+
+def has_target(reader: Reader, row: Row, *, target: str = "") -> bool:
+    """Whether ``target``, or else any other node, could take the VM now."""
+    try:
+        request = placement_request(reader, row, target=target or standby_of(reader, row))
+    except Conflict:
+        return False
+    members = group_members_by_node(reader, row["project"], row["anti_affinity"])
+    pools = storage.pool_capacity(reader, request.pool).nodes
+    return bool(nodes.preview_placement(reader, request, pools, members).node)
+
+
+def choose_node(tx: Tx, row: Row, *, target: str = "", pool: str = "", live: bool = True) -> PlacementResult:
     """Choose another node that can take the VM with its disks, and book its dedicated cores there. Raises the reason
     when there is none."""
-    request = placement_request(tx, row, target=target, pool=pool)
+    request = placement_request(tx, row, target=target, pool=pool, live=live)
     members = group_members_by_node(tx, row["project"], row["anti_affinity"])
     result = nodes.place(tx, request, storage.pool_capacity(tx, request.pool).nodes, members)
     pinnings.book(tx, row["id"], result.node, pinnings.demand_of(tx, row))

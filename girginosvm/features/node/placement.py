@@ -34,6 +34,7 @@ FILTERS: Final = (
     "node-cordoned",
     "node-unheard",
     "firmware-missing",
+    "cpu-incompatible",
     "network-unavailable",
     "numa-node-full",
     "pool-unknown",

@@ -9,9 +9,12 @@ from girginosvm.core.action import AgentRequest, ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.messages import parse_message, shown_text
+from girginosvm.core.processor_types import HostProcessor
 from girginosvm.core.units import MIB
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
 from girginosvm.features.node.service import UNRESPONSIVE_SQL, stale_nodes
+from girginosvm.features.processor.overview import host_level, level_name
+from girginosvm.features.processor.service import host_processor
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -56,7 +59,7 @@ def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
     return by_node
 
 
-def to_response(row: dict[str, Any], cordons: list[Cordon], *, heard: bool) -> Node:
+def to_response(row: dict[str, Any], cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
     """The REST answer for a row of ``_SQL``. ``heard``: the row is current."""
     acceleration_message = parse_message(row["acceleration_reason"], "acceleration")
     return Node(
@@ -68,6 +71,8 @@ def to_response(row: dict[str, Any], cordons: list[Cordon], *, heard: bool) -> N
         hostname=row["hostname"],
         cpus=row["cpus"],
         cpu_model=row["cpu_model"],
+        cpu_vendor=processor.vendor if processor else "",
+        cpu_level=level_name(host_level(processor)) if processor else "",
         memory_mb=row["memory_bytes"] // MIB,
         memory_used_mb=row["used_bytes"] // MIB,
         memory_reserve_mb=row["reserve_bytes"] // MIB,
@@ -110,7 +115,10 @@ class ListNodes(ListQuery, frozen=True, kw_only=True):
         request = msgspec.structs.replace(self, filter=_SHOWN_STATE.sub(r"\1silent", self.filter))
         rows, cursor = fetch_page(reader, _SQL, COLUMNS, request, sql_params=(_json_list(stale),))
         cordons = cordons_of(reader, *(row["id"] for row in rows))
-        items = [to_response(row, cordons[row["id"]], heard=row["id"] not in stale) for row in rows]
+        items = [
+            to_response(row, cordons[row["id"]], host_processor(reader, row["id"]), heard=row["id"] not in stale)
+            for row in rows
+        ]
         return Nodes(items, cursor, reader.applied_index)
 
 
@@ -126,7 +134,8 @@ class ShowNode(Query, frozen=True, kw_only=True):
         row = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (_json_list(stale), self.node))
         if row is None:
             raise NotFound("node-missing", f"node {self.node} does not exist")
-        return to_response(row, cordons_of(reader, self.node)[self.node], heard=self.node not in stale)
+        cordons = cordons_of(reader, self.node)[self.node]
+        return to_response(row, cordons, host_processor(reader, self.node), heard=self.node not in stale)
 
 
 @action(

@@ -19,7 +19,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     no report for three minutes); while the answering node has no connection to a leader, all other nodes are silent.
     Only a ready node gets new VMs. ``heard``: the data is current; false: it is the last known state, from ``seen_at``.
     ``seen_at``: the last report; nodes report after a change, and once a minute in a cluster with several nodes.
-    ``level``: the highest feature level that its ``release`` supports; 0 before its first report."""
+    ``level``: the highest feature level that its ``release`` supports; 0 before its first report.
+    ``cpu_level``: x86-64-v1 to x86-64-v4, for guests with the host's processor."""
 
     id: str
     name: str
@@ -29,6 +30,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     hostname: str
     cpus: int
     cpu_model: str
+    cpu_vendor: str = ""
+    cpu_level: str = ""
     memory_mb: int
     memory_used_mb: int
     memory_reserve_mb: int

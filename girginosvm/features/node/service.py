@@ -331,5 +331,8 @@ def _placement_error(result: PlacementResult) -> Problem:
             return HostError("pool-faulty", detail)
         case "memory-short" | "numa-node-full" | "pool-full":
             return ResourceExhausted(code, detail)
+        case "cpu-incompatible":
+            hint = "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot"
+            return Conflict(code, detail, hint=hint)
         case _:
             return Conflict(code, detail)

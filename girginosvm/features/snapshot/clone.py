@@ -14,13 +14,14 @@ from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
+from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot import service
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
-from girginosvm.features.vm.requirements import with_requirements
+from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.rows import check_name_free, insert_vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
 from girginosvm.state.sqlite import Row
@@ -107,7 +108,8 @@ class CloneVm(Command, frozen=True, kw_only=True):
             node=source["node"],
         )
         options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
-        request = with_requirements(tx, request, options, demand)
+        processor = processors.get_settings(tx, self.vm)
+        request = with_processor(tx, with_requirements(tx, request, options, demand), processor)
         save_placement(tx, clone, source["node"], 1, nodes.place(tx, request, pool.nodes, {}).candidates)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
         insert_vm(
@@ -133,4 +135,5 @@ class CloneVm(Command, frozen=True, kw_only=True):
         firewalls.copy_policy(tx, self.vm, clone)
         kept = VmOptions(limits=options.limits, plan=options.plan, secure_boot=options.secure_boot, tpm=options.tpm)
         store_options(tx, clone, kept)
+        processors.store_settings(tx, clone, processor)
         pinnings.book(tx, clone, source["node"], demand)

@@ -8,7 +8,10 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
 from girginosvm.core.messages import event_text
+from girginosvm.features.node import service as nodes
 from girginosvm.features.pinning.service import find_pinning
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import lacks_to_continue
 from girginosvm.features.snapshot import service
 from girginosvm.features.snapshot.queries import SnapshotRef
 from girginosvm.features.storage import service as storage
@@ -42,6 +45,18 @@ def _hardware(tx: Tx, vm: Row) -> str:
     return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
+def _require_processor(tx: Tx, vm: Row, snapshot: Row) -> None:
+    """Saved memory moves with its VM, also to a node on which the guest in it cannot continue."""
+    guest, host = processors.decode_guest(snapshot.get("processor", "")), processors.host_processor(tx, vm["node"])
+    if guest and host and (reason := lacks_to_continue(host, guest)):
+        node = nodes.node_name(tx, vm["node"])
+        raise Conflict(
+            "cpu-incompatible",
+            f"the memory in snapshot {snapshot['name']} cannot be used here: node {node} {reason.text}",
+            hint="move the VM to a suitable node first; or use --no-memory, which boots from the reverted disks",
+        )
+
+
 def _record(tx: Tx, kind: str, vm: Row, snapshot: str) -> None:
     tx.event(kind, "vm", vm["id"], event_text(kind, name=vm["name"], snapshot=snapshot))
 
@@ -73,6 +88,8 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             at_ms=tx.log_time_ms,
         )
         service.insert_snapshot(tx, vm["id"], vm["node"], snapshot)
+        if self.memory_path:
+            service.set_saved_processor(tx, self.id, processors.guest_processor(tx, vm))
         _record(tx, "vm.snapshot-created", vm, self.name)
         own = [row for row in service.snapshots_of(tx, vm["id"]) if self.keep and row["schedule"] == self.schedule]
         if expired := own[: -self.keep]:
@@ -183,6 +200,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
             detail = f"the memory in snapshot {snapshot['name']} does not fit: VM {row['name']} was changed since"
             raise Conflict("snapshot-unsupported", detail, hint="--no-memory reverts the disks, and boots from them")
         if memory_path:
+            _require_processor(tx, row, snapshot)
             columns = "power = 'on', stop_mode = '', stop_by_ms = 0, generation = generation + 1"
             tx.execute(f"UPDATE vm SET {columns} WHERE id = ?", (self.vm,))
         task = RevertSnapshotTask(id=snapshot["id"], name=snapshot["name"], memory_path=memory_path)

@@ -28,4 +28,6 @@ END;
 """,
         level=2,
     ),
+    # The GuestProcessor of the guest in saved memory; empty without memory, or if it is not known.
+    Migration(2, "ALTER TABLE snapshot ADD COLUMN processor TEXT NOT NULL DEFAULT '';\n", level=3),
 )

@@ -5,6 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.features.processor import service as processors
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -51,6 +53,18 @@ def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> N
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
 
 
+def set_saved_processor(tx: Tx, snapshot: str, guest: GuestProcessor | None) -> None:
+    """Record what the guest in the saved memory of a snapshot was started with."""
+    if guest is not None and tx.level >= processors.LEVEL:
+        tx.execute("UPDATE snapshot SET processor = ? WHERE id = ?", (processors.encode_guest(guest), snapshot))
+
+
+def saved_processors(db: Reader | Tx, vm: str) -> dict[str, GuestProcessor]:
+    """What the guests in the saved memory of a VM were started with, by snapshot, as far as it is recorded."""
+    rows = snapshots_of(db, vm)
+    return {row["id"]: guest for row in rows if (guest := processors.decode_guest(row.get("processor", "")))}
+
+
 def snapshot_bytes(db: Reader | Tx, vm: Row) -> int:
     """The space that the snapshots of a VM need in another pool."""
     rows = snapshots_of(db, vm["id"])
@@ -62,3 +76,6 @@ def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str
     for row in snapshots_of(tx, vm):
         tx.execute("DELETE FROM snapshot WHERE id = ?", (row["id"],))  # triggers move the booked space
         tx.insert("snapshot", **row | {"node": node, "pool": pool, "memory_path": memory_paths.get(row["id"], "")})
+        # Memory that an earlier release has saved is taken to fit the node that had it.
+        if row["memory_path"] and not row.get("processor") and (host := processors.host_processor(tx, row["node"])):
+            set_saved_processor(tx, row["id"], GuestProcessor(model=HOST_MODEL, machine_type="").started_on(host))

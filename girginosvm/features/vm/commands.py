@@ -15,6 +15,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
+from girginosvm.features.processor import service as processors
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.new_hardware import (
@@ -58,7 +59,7 @@ _MAX_USER_DATA_CHARS_V1 = 96 * 1024
     audit="create VM {name}",
     response=OperationStarted,
     status=202,
-    levels=(1, 2),
+    levels=(1, 2, 3),
     positionals=("name",),
     examples=("girginosvm vm create web01 --image almalinux-10 --vcpu 4 --memory 8192 --disk 80 --network br-vsw",),
 )
@@ -131,6 +132,15 @@ class CreateVm(Command, frozen=True, kw_only=True):
         False
     )
     tpm: Annotated[bool, field("Add a virtual TPM 2.0.", since=2, form={"group": "what"})] = False
+    cpu_model: Annotated[
+        str,
+        field(
+            "Processor of the guest: host, or a model of `cpu-model list`; empty: the cluster's default.",
+            max_length=63,
+            since=3,
+            form={"group": "size"},
+        ),
+    ] = ""
     ssh_keys: Annotated[
         tuple[SshKey, ...],
         field(
@@ -240,6 +250,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
         )
         if hardware.options != VmOptions():
             store_options(tx, vm, hardware.options)
+        processors.store_settings(tx, vm, hardware.processor)
         pinnings.book(tx, vm, node, hardware.demand)
         tx.insert("vm_nic", vm=vm, n=0, network=self.network, mac=nic.mac, address=nic.address, tap=tap_name(vm, 0))
         firewalls.apply_preset_to_new_vm(tx, vm, self.firewall, self.network)

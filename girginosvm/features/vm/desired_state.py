@@ -9,7 +9,9 @@ import msgspec
 
 from girginosvm.core.host_types import SEED_SERIAL
 from girginosvm.core.messages import Message
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.core.tuning_types import Tuning
+from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.options import VmOptions
 from girginosvm.state.sqlite import Row
 
@@ -79,6 +81,8 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     firewall_revision: int = 0
     options: VmOptions = VmOptions()
     tuning: Tuning | None = None
+    processor: ProcessorSettings = ProcessorSettings()
+    reports_processor: bool = False  # true from feature level 3 on, unless it was adopted
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
     is_changeable: bool = True  # false at feature level 1
     task: Row | None = None  # of ``vm_task``
@@ -93,6 +97,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     reported_agent: bool = False
     reported_problem: str = ""
     reported_lacks: str = ""
+    reported_processor: GuestProcessor | None = None
 
     def disk(self, number: int) -> DesiredDisk:
         """The disk with this number."""

@@ -18,6 +18,7 @@ from girginosvm.features.network import service as networks
 from girginosvm.features.network.definition import guest_gateway
 from girginosvm.features.network.ipv6 import guest_address
 from girginosvm.features.pinning.service import tunings_on
+from girginosvm.features.processor import service as processors
 from girginosvm.features.replica.service import is_device
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
 from girginosvm.features.vm.options import decode_options
@@ -88,6 +89,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
             firewall_revision=revisions.get(row["id"], 0),
             unmeasured_disks=tuple((disk["n"], disk["path"]) for disk in unmeasured.get(row["id"], [])),
             is_changeable=reader.level > 1,
+            reports_processor=reader.level >= processors.LEVEL and not row["adopted"],
             **extras.get(row["id"], {}),
         )
         for row in rows
@@ -95,7 +97,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
 
 
 def _extras(reader: Reader, context: NodeContext, condition: str, value: str) -> dict[str, dict[str, Any]]:
-    """The fields that few VMs have, by VM id."""
+    """The fields that are in other tables, by VM id."""
 
     def rows_of(table: str) -> list[Row]:
         sql = f"SELECT part.* FROM vm JOIN {table} part ON part.vm = vm.id WHERE {condition} ORDER BY vm.id"
@@ -115,6 +117,9 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
         extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
     for vm, tuning in tunings_on(reader, context.node).items():
         extras[vm]["tuning"] = tuning
+    for row in rows_of("vm_processor") if reader.level >= processors.LEVEL else ():
+        extras[row["vm"]]["processor"] = processors.to_settings(row)
+        extras[row["vm"]]["reported_processor"] = processors.decode_guest(row["observed"])
     return extras
 
 

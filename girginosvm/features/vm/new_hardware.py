@@ -12,8 +12,10 @@ from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning.allocation import Demand
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.options import VmOptions
-from girginosvm.features.vm.requirements import require_uefi, with_requirements
+from girginosvm.features.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.service import disk_bytes
 from girginosvm.features.vm_plan.service import get_plan
 from girginosvm.state.reader import Reader
@@ -37,6 +39,7 @@ class NewHardware(msgspec.Struct, frozen=True, kw_only=True):
     firmware: str
     options: VmOptions
     demand: Demand | None
+    processor: ProcessorSettings
 
 
 def new_hardware(db: Reader | Tx, request: CreateVm, image: Row) -> NewHardware:
@@ -65,6 +68,7 @@ def new_hardware(db: Reader | Tx, request: CreateVm, image: Row) -> NewHardware:
         firmware=firmware,
         options=options,
         demand=plan.demand if plan else None,
+        processor=ProcessorSettings(cpu_model=processors.find_model(db, request.cpu_model or processors.DEFAULT_MODEL)),
     )
 
 
@@ -80,4 +84,4 @@ def placement_request(db: Reader | Tx, request: CreateVm, hardware: NewHardware,
         required=not request.anti_affinity_soft,
         excluded=networks.nodes_without(db, [request.network]),
     )
-    return with_requirements(db, needs, hardware.options, hardware.demand)
+    return with_processor(db, with_requirements(db, needs, hardware.options, hardware.demand), hardware.processor)

@@ -56,6 +56,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     )
     secure_boot: Annotated[bool, field("Use UEFI, and boot only signed systems.")] = False
     tpm: Annotated[bool, field("Add a virtual TPM 2.0.")] = False
+    cpu_model: Annotated[str, field("Processor of the guest; empty: the cluster's default.", max_length=63)] = ""
     network: Annotated[str, field("Network of the first interface.", resource="network", max_length=63)] = ""
     project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
     node: Annotated[

@@ -272,13 +272,15 @@ def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 
 
 def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
-    """What a running guest gets only at its next start: ``devices``, ``size`` (also its firmware), or nothing."""
+    """What a running guest gets only at its next start: ``devices``, ``size`` (also firmware, CPU), or nothing."""
     if desired.adopted or domain is None or not _has_guest(domain):
         return ""
     serials = {desired.seed_serial, *map(desired.disk_serial, desired.disks)}
     serials |= {drive_serial(boots_iso=desired.options.boots_iso)} if desired.options.iso else set()
     if serials - {disk.serial for disk in domain.disks} or {n.mac for n in desired.nics} - {n.mac for n in domain.nics}:
         return "devices"
+    if domain.processor and desired.processor.differ_from(domain.processor):
+        return "size"
     size = (desired.vcpu, desired.memory_bytes, desired.firmware)
     return "size" if size != (domain.vcpu, domain.memory_bytes, domain.firmware) else ""
 

@@ -16,6 +16,7 @@ from girginosvm.features.operation.queries import to_response as operation_to_re
 from girginosvm.features.operation.responses import ErrorInfo, Operation
 from girginosvm.features.operation.service import part_of
 from girginosvm.features.pinning.service import find_pinning
+from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
 from girginosvm.features.vm.options import get_options
@@ -263,7 +264,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
         if row is None:
             raise NotFound("vm-missing", f"there is no VM {self.vm}")
         details = reader.one("SELECT * FROM vm WHERE id = ?", (self.vm,)) or {}
-        options = get_options(reader, self.vm)
+        options, processor = get_options(reader, self.vm), processors.get_settings(reader, self.vm)
         return VmDetail(
             **_vm_fields(row, overlay),
             disks=_disks(reader, self.vm),
@@ -273,6 +274,8 @@ class ShowVm(Query, frozen=True, kw_only=True):
             boot="iso" if options.boots_iso else "disk",
             secure_boot=options.secure_boot,
             tpm=options.tpm,
+            cpu_model=processor.cpu_model,
+            machine_type=processor.machine_type,
             pinning=find_pinning(reader, self.vm, row["node"]),
             adopted=bool(details["adopted"]),
             restart_needed=reader.level > 1 and bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),

@@ -35,6 +35,7 @@ def build_report(
     is_transient = problem is not None and problem.code in TRANSIENT_ERRORS
     if problem is not None and is_transient:
         step = message("step.again", why=problem.detail).stored_text
+    processor = domain.processor if domain and domain.managed and vm.reports_processor else None
     return ReportVm(
         vm=vm.id,
         node=node,
@@ -50,6 +51,7 @@ def build_report(
         failed_generation=vm.generation if problem and not is_transient else 0,
         disks_never_created=disks_never_created,
         lacks=guest_lacks(vm, domain) if vm.is_changeable else "",
+        processor=None if processor == vm.reported_processor else processor,
     )
 
 
@@ -75,4 +77,4 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
         report.problem,
         report.lacks,
     )
-    return now != before or bool(report.step and report.step != last_step)
+    return now != before or report.processor is not None or bool(report.step and report.step != last_step)

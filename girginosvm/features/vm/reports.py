@@ -8,9 +8,11 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.host_types import ObservedDomain
 from girginosvm.core.messages import event_text
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
@@ -30,7 +32,7 @@ _MAX_REPORT_BYTES: Final = 128 * 1024
     summary="Report the state of a VM",
     audit="report that VM {vm} is {state}",
     response=dict[str, str],
-    levels=(1, 2),
+    levels=(1, 2, 3),
 )
 class ReportVm(
     Command,
@@ -59,6 +61,7 @@ class ReportVm(
         tuple[int, ...], field("Numbers of the disks that were never created, for a deleted VM.", max_length=64)
     ] = ()
     lacks: Annotated[str, field("What the guest gets at its next start: devices or size.", max_length=16, since=2)] = ""
+    processor: Annotated[GuestProcessor | None, field("Processor and machine type, if they changed.", since=3)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -87,6 +90,8 @@ class ReportVm(
                 tx.log_time_ms,
             ),
         )
+        if self.processor is not None:
+            processors.record_observed(tx, self.vm, self.processor)
         if self.lacks:
             tx.execute("INSERT OR REPLACE INTO vm_restart VALUES (?, ?)", (self.vm, self.lacks))
         elif tx.level > 1:
@@ -250,7 +255,8 @@ def split_report(node: str, domains: tuple[ObservedDomain, ...], *, level: int) 
     command, and domains that do not fit are not listed."""
     parts: list[list[ObservedDomain]] = [[]]
     size = 0
-    for domain in sorted(domains, key=lambda domain: domain.id):
+    for observed in sorted(domains, key=lambda domain: domain.id):
+        domain = msgspec.structs.replace(observed, processor=None)  # it is long, and the list does not show it
         length = len(msgspec.msgpack.encode(domain))
         if parts[-1] and (size + length > _MAX_REPORT_BYTES or len(parts[-1]) == _MAX_REPORT_DOMAINS):
             parts.append([])

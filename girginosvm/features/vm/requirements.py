@@ -1,10 +1,11 @@
-"""What a VM needs of a node besides memory and space: Secure Boot, a TPM, dedicated cores."""
+"""What a VM needs of a node besides memory and space: Secure Boot, a TPM, dedicated cores, a processor."""
 
 from __future__ import annotations
 
 import msgspec
 
 from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.core.tuning_types import HostCapabilities
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import capabilities_by_node
@@ -12,6 +13,8 @@ from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.pinning.allocation import Demand
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.options import VmOptions
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -32,6 +35,15 @@ def with_requirements(
         elif offer.layout.huge_pages:
             in_huge_pages.add(node)
     return msgspec.structs.replace(request, excluded=excluded, in_huge_pages=frozenset(in_huge_pages))
+
+
+def with_processor(
+    db: Reader | Tx, request: PlacementRequest, settings: ProcessorSettings, guest: GuestProcessor | None = None
+) -> PlacementRequest:
+    """The request without the nodes on which the VM cannot start, or ``guest`` cannot continue."""
+    return msgspec.structs.replace(
+        request, excluded=request.excluded | processors.unsuitable_nodes(db, settings, guest)
+    )
 
 
 def _missing_firmware(host: HostCapabilities, options: VmOptions) -> PlacementMessage | None:

@@ -98,7 +98,8 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
 
 class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks, network interfaces, placement and latest operations. ``restart_needed``: the guest gets a
-    change only with a reboot by girginosvm, or at its next start. ``pinning``: its dedicated cores."""
+    change only with a reboot by girginosvm, or at its next start. ``pinning``: its dedicated cores. ``cpu_model`` and
+    ``machine_type``: what it gets at its next start; empty until its node has reported them."""
 
     disks: list[Disk]
     nics: list[Nic]
@@ -107,6 +108,8 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     boot: Literal["disk", "iso"]
     secure_boot: bool
     tpm: bool
+    cpu_model: str = ""
+    machine_type: str = ""
     pinning: Pinning | None
     adopted: bool
     restart_needed: bool

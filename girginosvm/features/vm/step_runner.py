@@ -146,4 +146,6 @@ class StepRunner:
             secure_boot=vm.options.secure_boot,
             tpm=vm.options.tpm,
             tuning=vm.tuning,
+            cpu_model=vm.processor.cpu_model,
+            machine_type=vm.processor.machine_type,
         )

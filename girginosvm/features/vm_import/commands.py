@@ -11,6 +11,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import field
 from girginosvm.core.messages import event_text
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.core.tuning_types import Pinning
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import FirewallPolicy
@@ -20,8 +21,16 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
 from girginosvm.features.pinning.service import find_pinning, store_pinning
+from girginosvm.features.processor import service as processors
+from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.schedule.service import ImportedSchedule, insert_schedule, schedules_of
-from girginosvm.features.snapshot.service import ImportedSnapshot, insert_snapshot, snapshots_of
+from girginosvm.features.snapshot.service import (
+    ImportedSnapshot,
+    insert_snapshot,
+    saved_processors,
+    set_saved_processor,
+    snapshots_of,
+)
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
@@ -36,7 +45,7 @@ from girginosvm.state.tx import Tx
     summary="Import a VM of a node that has joined the cluster",
     audit="import VM {name}",
     response=dict[str, str],
-    levels=(1, 2),
+    levels=(1, 2, 3),
     name="BringVm",
 )
 class ImportVm(Command, frozen=True, kw_only=True):
@@ -70,6 +79,11 @@ class ImportVm(Command, frozen=True, kw_only=True):
     pinning: Annotated[Pinning | None, field("Dedicated cores.", since=2)] = None
     snapshots: Annotated[tuple[ImportedSnapshot, ...], field("Snapshots.", max_length=64, since=2)] = ()
     schedules: Annotated[tuple[ImportedSchedule, ...], field("Schedules.", max_length=64, since=2)] = ()
+    processor: Annotated[ProcessorSettings | None, field("CPU model and machine type.", since=3)] = None
+    saved_processors: Annotated[
+        tuple[tuple[GuestProcessor, tuple[str, ...]], ...],
+        field("Processors of the guests in saved memory, each with the IDs of its snapshots.", max_length=64, since=3),
+    ] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -156,6 +170,12 @@ class ImportVm(Command, frozen=True, kw_only=True):
             store_pinning(tx, self.id, self.node, self.pinning, self.memory_bytes)
         for snapshot in self.snapshots:
             insert_snapshot(tx, self.id, self.node, snapshot)
+        if self.processor is not None:
+            processors.store_settings(tx, self.id, self.processor)
+        own = {snapshot.id for snapshot in self.snapshots}
+        for guest, snapshots in self.saved_processors:
+            for snapshot_id in sorted(own.intersection(snapshots)):
+                set_saved_processor(tx, snapshot_id, guest)
         for schedule in self.schedules:
             insert_schedule(tx, self.id, schedule)
 
@@ -208,9 +228,19 @@ def vms_to_import(reader: Reader, node: str, decrypt: Callable[[str], str]) -> t
             "pinning": find_pinning(reader, row["id"], node),
             "snapshots": msgspec.convert(snapshots_of(reader, row["id"]), tuple[ImportedSnapshot, ...]),
             "schedules": msgspec.convert(schedules_of(reader, row["id"]), tuple[ImportedSchedule, ...]),
+            "processor": processors.get_settings(reader, row["id"]),
+            "saved_processors": _by_processor(saved_processors(reader, row["id"])),
         }
         commands.append(msgspec.structs.replace(command, **extras))
     return tuple(commands)
+
+
+def _by_processor(guests: dict[str, GuestProcessor]) -> tuple[tuple[GuestProcessor, tuple[str, ...]], ...]:
+    """Each processor is named once: with one for each of 64 snapshots, the command could be too large for the log."""
+    return tuple(
+        (guest, tuple(snapshot for snapshot, other in guests.items() if other == guest))
+        for guest in dict.fromkeys(guests.values())
+    )
 
 
 def _import_command(

@@ -20,8 +20,10 @@ from girginosvm.core.host_types import (
     PowerState,
 )
 from girginosvm.core.hung_domains import NOT_RESPONDING, not_responding
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.core.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks
+from girginosvm.hypervisor.fake.processors import defined_processor, started_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _POLL_S: Final = 0.05  # another process may change the file
@@ -103,6 +105,7 @@ class FakeDomains:
         await self._state.apply_faults("domains.define")
         with self._state.edit("domains") as domains:
             record = _lookup(domains, spec.id)
+            processor = defined_processor(self._state, spec, record.defined.processor if record else None)
             if record is None:
                 names = {_decode(other).defined.name for other in domains.values()}
                 if spec.domain_name in names:
@@ -111,6 +114,7 @@ class FakeDomains:
             else:
                 _require_managed(record, spec.generation)
                 record.defined = _defined_domain(spec, record.defined.name, record.defined.reboot_count)
+            record.defined = msgspec.structs.replace(record.defined, processor=processor)
             record.serial_log = spec.serial_log
             domains[spec.id] = msgspec.to_builtins(record)
         self._emit(spec.id, "defined")
@@ -129,7 +133,9 @@ class FakeDomains:
                 record.power, record.reason = PowerState.RUNNING, "unpaused"
             else:
                 record.defined = _with_reboots(record.defined, reboots)
+                processor = started_processor(self._state, record.defined.processor)
                 record.boot()
+                record.live = msgspec.structs.replace(record.defined, processor=processor)
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "started")
 
@@ -267,11 +273,12 @@ class FakeDomains:
             record.live = msgspec.structs.replace(record.live, disks=disks, nics=wanted.nics)
             domains[spec.id] = msgspec.to_builtins(record)
 
-    def restore_paused(self, vm: str) -> None:
-        """Give a stopped VM a paused guest."""
+    def restore_paused(self, vm: str, processor: GuestProcessor | None = None) -> None:
+        """Give a stopped VM a paused guest, which has the processor that it was saved with."""
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
-            record.live, record.power, record.reason = record.defined, PowerState.PAUSED, "user"
+            record.live = msgspec.structs.replace(record.defined, processor=processor or record.defined.processor)
+            record.power, record.reason = PowerState.PAUSED, "user"
             domains[vm] = msgspec.to_builtins(record)
 
     # For tests: changes from outside.

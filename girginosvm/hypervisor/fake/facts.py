@@ -5,7 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.host_types import Acceleration, HostFacts
+from girginosvm.core.processor_types import HostProcessor
 from girginosvm.core.tuning_types import HostCapabilities, NumaNode
+from girginosvm.hypervisor.fake.processors import host_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _FACTS = HostFacts(
@@ -46,6 +48,11 @@ class FakeFacts:
         await self._state.apply_faults("facts.capabilities")
         fields = {**msgspec.to_builtins(_CAPABILITIES), **self._state.section("capabilities")}
         return msgspec.convert(fields, HostCapabilities)
+
+    async def processor(self) -> HostProcessor:
+        """Return a processor of the level x86-64-v3."""
+        await self._state.apply_faults("facts.processor")
+        return host_processor(self._state)
 
     def name_servers(self) -> tuple[str, ...]:
         """Return a name server that guests can reach."""

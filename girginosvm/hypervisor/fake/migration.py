@@ -17,6 +17,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 
@@ -111,8 +112,9 @@ class FakeMigrations:
         self._domains.kill(spec.vm, reason="migrated")
 
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError, msgspec.MsgspecError):
+        with contextlib.suppress(OSError, msgspec.MsgspecError, HostError):
             domain = msgspec.json.decode(await reader.readline(), type=ObservedDomain)
+            require_runnable(self._state, domain.processor)
             self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"))
             writer.write(b"received\n")
             await writer.drain()

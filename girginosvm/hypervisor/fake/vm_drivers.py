@@ -12,8 +12,10 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import DiskSpec, DomainSpec, PowerState
 from girginosvm.core.hung_domains import is_hung
+from girginosvm.core.processor_types import GuestProcessor
 from girginosvm.core.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.host_counters import read_host_counters
 
@@ -47,7 +49,7 @@ class FakeDevices:
 
 class FakeSnapshots:
     """The section ``snapshots`` has the contents of the disks by snapshot. Tests can write those of a disk, by its
-    path, to the section ``contents``."""
+    path, to the section ``contents``. ``saved_processors`` has the processor of each guest in saved memory."""
 
     def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
         self._state, self._domains = state, domains
@@ -58,6 +60,9 @@ class FakeSnapshots:
         self._domains.require_responding(spec.vm)
         if spec.memory_path:
             self._domains.require_running(spec.vm)
+            domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)
+            with self._state.edit("saved_processors") as saved:
+                saved[spec.id] = msgspec.to_builtins(domain.processor)
         contents = self._state.section("contents")
         with self._state.edit("snapshots") as snapshots:
             snapshots[spec.id] = {disk.path: contents.get(disk.path, "") for disk in spec.disks}
@@ -79,7 +84,9 @@ class FakeSnapshots:
         with self._state.edit("contents") as contents:
             contents.update(snapshot)
         if spec.memory_path:
-            self._domains.restore_paused(spec.vm)
+            guest = msgspec.convert(self._state.section("saved_processors").get(spec.id), GuestProcessor | None)
+            require_runnable(self._state, guest)
+            self._domains.restore_paused(spec.vm, guest)
 
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
@@ -102,7 +109,8 @@ class FakeSnapshots:
         await self._state.apply_faults("snapshots.send")
         snapshots = self._state.section("snapshots")
         contents = {name: [snapshots[name][disk.path] for disk in files.disks] for name in files.ids}
-        writer.write(msgspec.json.encode(contents) + b"\n")
+        saved = {name: guest for name, guest in self._state.section("saved_processors").items() if name in files.ids}
+        writer.write(msgspec.json.encode((contents, saved)) + b"\n")
         if await reader.readline() != b"\n":
             raise HostError("channel-failed", "the target did not take the snapshots: the connection was closed")
         on_progress(100)
@@ -110,7 +118,9 @@ class FakeSnapshots:
     async def receive(self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter) -> None:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.receive")
-        paths, received = [disk.path for disk in files.disks], msgspec.json.decode(await reader.readline())
+        paths, (received, guests) = [disk.path for disk in files.disks], msgspec.json.decode(await reader.readline())
+        with self._state.edit("saved_processors") as saved:
+            saved.update(guests)
         with self._state.edit("snapshots") as snapshots:
             snapshots.update({name: dict(zip(paths, received[name], strict=True)) for name in files.ids})
         writer.write(b"\n")

@@ -26,6 +26,7 @@ from girginosvm.core.host_types import (
     ObservedNic,
     PowerState,
 )
+from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, set_host_tuning
 
 METADATA_URI: Final = "urn:girginosvm:machine:1"
@@ -123,25 +124,18 @@ def read_metadata(element: ET.Element) -> DomainMetadata:
     return DomainMetadata(generation, epoch, reboots, addresses, int(element.get("ended") or 0))
 
 
-def machine_type(text: str) -> str:
-    """Return the machine type of a definition, for example ``pc-q35-7.2``, or an empty string."""
-    os_type = ET.fromstring(text).find("os/type")
-    return (os_type.get("machine") or "") if os_type is not None else ""
-
-
 def has_secure_boot(text: str) -> bool:
     """Whether a definition of ours asks for it. One that a migration has written names the firmware's file instead."""
     paths = ("os/firmware/feature[@name='enrolled-keys'][@enabled='yes']", "os/loader[@secure='yes']")
     return any(ET.fromstring(text).find(path) is not None for path in paths)
 
 
-def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0, machine: str = "") -> str:
+def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0) -> str:
     """Return the persistent definition.
 
-    When a domain is defined again, ``reboots``, ``name`` and ``machine`` keep its reboot count, the name of an adopted
-    domain, and its machine type: ``q35`` alone means a newer one after each update of QEMU. ``kind`` overrides the
-    domain type; libvirt's test driver supports only ``test``. Raises HostError ``domain-unwritable`` for text that XML
-    cannot hold."""
+    When a domain is defined again, ``reboots`` and ``name`` keep its reboot count and the name of an adopted domain.
+    ``kind`` overrides the domain type; libvirt's test driver supports only ``test``. Raises HostError
+    ``domain-unwritable`` for text that XML cannot hold."""
     name = name or spec.domain_name
     if "/" in name or not name.strip() or name.startswith("."):
         raise HostError("domain-unwritable", f"{name[:80]!r} is not a valid name for a libvirt domain")
@@ -154,7 +148,7 @@ def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int
     _add(root, "memory", str(spec.memory_bytes >> 10), unit="KiB")
     _add(root, "currentMemory", str(spec.memory_bytes >> 10), unit="KiB")
     _add(root, "vcpu", str(spec.vcpu), placement="static")
-    _add_platform(root, spec, machine or "q35")
+    _add_platform(root, spec)
     _add_devices(_add(root, "devices"), spec)
     if spec.tuning is not None:
         add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes)
@@ -163,10 +157,10 @@ def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int
     return ET.tostring(root, encoding="unicode") + "\n"
 
 
-def _add_platform(root: ET.Element, spec: DomainSpec, machine: str) -> None:
+def _add_platform(root: ET.Element, spec: DomainSpec) -> None:
     """Firmware, processor, clocks, and what happens when the guest stops."""
     boot = _add(root, "os", **({"firmware": "efi"} if spec.firmware is Firmware.UEFI else {}))
-    _add(boot, "type", "hvm", arch="x86_64", machine=machine)
+    _add(boot, "type", "hvm", arch="x86_64", machine=spec.machine_type or "q35")  # libvirt stores the newest version
     if spec.firmware is Firmware.UEFI:
         features = _add(boot, "firmware")
         for name in ("enrolled-keys", "secure-boot"):
@@ -178,10 +172,7 @@ def _add_platform(root: ET.Element, spec: DomainSpec, machine: str) -> None:
     _add(features, "apic")
     if spec.secure_boot:  # keeps the guest's kernel from changing the keys
         _add(features, "smm", state="on")
-    if spec.acceleration is Acceleration.KVM:
-        _add(root, "cpu", mode="host-passthrough", check="none", migratable="on")
-    else:
-        _add(root, "cpu", mode="maximum", check="none")  # host-passthrough is refused without KVM
+    add_cpu(root, spec)
     clock = _add(root, "clock", offset="utc")
     _add(clock, "timer", name="rtc", tickpolicy="catchup")
     _add(clock, "timer", name="pit", tickpolicy="delay")
@@ -328,6 +319,7 @@ def parse_domain(
             target.get("name") == AGENT_CHANNEL and target.get("state") == "connected"
             for target in root.iterfind("devices/channel/target")
         ),
+        processor=parse_processor(root, has_guest=power in (PowerState.RUNNING, PowerState.PAUSED)),
     )
 
 

@@ -24,7 +24,6 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     domain_xml,
     has_secure_boot,
-    machine_type,
     metadata_for,
     parse_domain,
     sockets_and_logs,
@@ -38,6 +37,8 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
     require_managed,
     write_metadata,
 )
+from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
+from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 
 # virDomainCreate returns when QEMU runs. Large memory or a slow disk delays that.
@@ -165,16 +166,16 @@ def _guest_addresses(connection: Any, vm: str) -> dict[str, tuple[str, ...]]:
 
 def _define(connection: Any, spec: DomainSpec) -> None:
     domain = find_domain(connection, spec.id)
-    name, reboots, machine = "", 0, ""
+    name, reboots = "", 0
     if domain is not None:
         reboots = require_managed(domain, spec.generation).reboots
         name = domain.name()  # defining does not rename; an adopted domain keeps its name
         definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
-        machine = machine_type(definition)
+        spec = keep_processor(spec, definition)
         if _needs_new_variables(definition, spec):
             _undefine(connection, spec.id, spec.generation, keep_tpm=True, keep_variables=False)
     kind = "test" if connection.getType() == "TEST" else ""
-    domain = connection.defineXML(domain_xml(spec, name=name, kind=kind, reboots=reboots, machine=machine))
+    domain = connection.defineXML(domain_xml(spec, name=name, kind=kind, reboots=reboots))
     if domain.isActive():  # so that both definitions show the same generation
         write_metadata(domain, metadata_for(spec, reboots), libvirt.VIR_DOMAIN_AFFECT_LIVE)
 
@@ -199,6 +200,7 @@ def _start(connection: Any, vm: str, generation: int, reboots: int) -> None:
         write_metadata(domain, msgspec.structs.replace(metadata, reboots=max(metadata.reboots, reboots), ended=0))
     if connection.getType() == "QEMU":
         _ensure_directories(connection, domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
+    record_origin(connection, domain)
     domain.create()
 
 

@@ -14,11 +14,13 @@ from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import Acceleration, HostFacts
+from girginosvm.core.processor_types import HostProcessor
 from girginosvm.core.tuning_types import HostCapabilities
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
+from girginosvm.hypervisor.libvirt.processors import ProcessorReader
 from girginosvm.hypervisor.net.name_servers import name_servers
 from girginosvm.hypervisor.process import run
 
@@ -36,6 +38,7 @@ class LibvirtFacts:
         self._probe: tuple[Acceleration, str] | None = None
         self._probing = asyncio.Lock()
         self._has_io_uring: bool | None = None
+        self._processors = ProcessorReader()
 
     async def observe(self) -> HostFacts:
         """Return the current facts. The version of libvirt is empty while it does not answer."""
@@ -68,6 +71,13 @@ class LibvirtFacts:
             has_secure_boot=bool(efi_descriptors(_DESCRIPTOR_DIRECTORIES, secure_boot=True)),
             has_tpm=all(map(shutil.which, ("swtpm", "swtpm_setup"))),
             has_io_uring=self._has_io_uring,
+        )
+
+    async def processor(self) -> HostProcessor:
+        """See ``Facts``."""
+        acceleration, _ = await self._acceleration()
+        return await self._connection.call(
+            "asking for the processor", lambda connection: self._processors.read(connection, acceleration)
         )
 
     def name_servers(self) -> tuple[str, ...]:

@@ -23,6 +23,7 @@ from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
 from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, remove_definition
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
+from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 
@@ -139,6 +140,7 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
     domain = find_domain(connection, spec.vm)
     if domain is None or not domain.isActive():
         raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
+    record_origin(connection, domain)
     definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE)
     if parse_domain(definition).generation > spec.generation:
         raise PreconditionFailed("generation-stale", f"the host has a newer generation of {domain.name()}")

@@ -26,6 +26,7 @@ from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain, set_disk_path, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
+from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
 from girginosvm.hypervisor.storage import qemu_img
@@ -139,6 +140,7 @@ def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
     ]
     try:
         if spec.memory_path:
+            record_origin(domain.connect(), domain)
             domain.suspend()
         consistency: Consistency = "memory" if spec.memory_path else "frozen" if _freeze(domain) else "crash"
         _monitor(domain, "transaction", actions=actions)  # first: after saving the memory QEMU cannot write its disks

@@ -26,6 +26,7 @@ from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
@@ -34,6 +35,7 @@ from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportP
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
 from girginosvm.features.vm_import.commands import ImportVm
+from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
 
@@ -81,6 +83,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
         image_name="",
     ),
     "ReportRelease": lambda: ReportRelease(node=NODE, release="0.2.0", level=2),
+    "ReportProcessor": lambda: ReportProcessor(node=NODE, processor=PROCESSOR),
     "ReportCenter": lambda: ReportCenter(node=NODE),
     "RecordRecovery": lambda: RecordRecovery(
         member=NODE, recovery="r", gone=(), last_index=1, last_term=1, proof="a test"

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import PreconditionFailed
@@ -20,11 +21,13 @@ from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reports import ReportReplica
 from girginosvm.features.storage.commands import RemovePool, ReportPool
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
+from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.feature_engine import FACTS, NODE, Engine
 
 # Not numbered: trust only grows, the leader repeats its reports on reachability, and disks are measured and deleted
@@ -87,6 +90,12 @@ SUBJECTS: dict[str, tuple[Says, str]] = {
     "ReportRelease": (
         lambda engine, vm, value, n: ReportRelease(node=NODE, release="0", level=value, sequence=n),
         "SELECT level AS value FROM node_release",
+    ),
+    "ReportProcessor": (
+        lambda engine, vm, value, n: ReportProcessor(
+            node=NODE, processor=replace(PROCESSOR, vendor=str(value)), sequence=n
+        ),
+        "SELECT CAST(processor ->> 'vendor' AS INTEGER) AS value FROM node_processor",
     ),
     "ReportNetwork": (
         lambda engine, vm, value, n: ReportNetwork(

@@ -1,0 +1,32 @@
+"""The processors and machine types that nodes offer, and those that VMs need."""
+
+from typing import Any, Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.processor import commands, migrations, queries
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.processor.reconciler import ProcessorReconciler  # only the agent needs it
+
+    return (ProcessorReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="processor",
+    actions=(
+        queries.ListCpuModels,
+        queries.ShowDefaultCpuModel,
+        queries.ShowNodeProcessor,
+        commands.SetDefaultCpuModel,
+        commands.ResetDefaultCpuModel,
+        commands.ReportProcessor,
+    ),
+    migrations=migrations.MIGRATIONS,
+    node_tables=("node_processor",),
+    reconcilers=_reconcilers,
+    event_messages={
+        "processor.default-set": "the CPU model of new VMs was set to {model}",
+        "processor.features-lost": "the processor of node {name} no longer has these features: {features}",
+    },
+)

@@ -1,0 +1,25 @@
+"""Tables of the processors of nodes and VMs, and of the cluster's default CPU model."""
+
+from typing import Final
+
+from girginosvm.core.registry import Migration
+
+MIGRATIONS: Final = (
+    # ``cpu_model`` and ``machine_type`` are desired state. One that is empty is taken from the VM's next report.
+    # ``observed`` is the reported GuestProcessor.
+    Migration(
+        1,
+        """
+CREATE TABLE node_processor (node TEXT PRIMARY KEY, processor TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_processor (
+  vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+INSERT INTO processor_default VALUES (1, 'host');
+CREATE TRIGGER vm_processor_deleted AFTER DELETE ON vm BEGIN
+  DELETE FROM vm_processor WHERE vm = old.id;
+END;
+""",
+        level=3,
+    ),
+)

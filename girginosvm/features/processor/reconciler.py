@@ -1,0 +1,38 @@
+"""Reports the processor and the machine types of this node when they differ from those in the database."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.features.context import NodeContext
+from girginosvm.features.processor import service
+from girginosvm.features.processor.commands import ReportProcessor
+from girginosvm.features.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
+
+# While the cluster cannot take the report, the database is read this often.
+_WAIT_S: Final = 1.0
+
+
+class ProcessorReconciler:
+    """Asks the host once a minute, since an update of QEMU changes the answer without a restart of the node."""
+
+    name = "processor"
+    watched_tables = ("node_processor",)
+    resync_s = 60.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round."""
+        if not await self._context.read(self._can_report):
+            return _WAIT_S
+        node, processor = self._context.node, await self._context.host.facts.processor()
+        if processor != await self._context.read(lambda reader: service.host_processor(reader, node)):
+            await self._context.propose(ReportProcessor(node=node, processor=processor))
+        return None
+
+    def _can_report(self, reader: Reader) -> bool:
+        is_known = reader.one("SELECT 1 FROM node WHERE id = ?", (self._context.node,)) is not None
+        return is_known and reader.level >= service.LEVEL

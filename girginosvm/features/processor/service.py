@@ -1,0 +1,165 @@
+"""What other features use of processors: the settings of a VM, and the nodes that suit it.
+
+The tables exist from feature level 3 on. Before that, and for a node that has reported nothing, all checks pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.processor_types import HOST_MODEL, GuestProcessor, HostProcessor
+from girginosvm.features.node import service as nodes
+from girginosvm.features.node.messages import PlacementMessage
+from girginosvm.features.processor.compatibility import ProcessorSettings, lacks_to_continue, lacks_to_start
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+LEVEL: Final = 3
+DEFAULT_MODEL: Final = "default"
+LATEST_MACHINE_TYPE: Final = "latest"
+# The name of a CPU model or of a machine type.
+QemuName = Annotated[str, msgspec.Meta(min_length=1, max_length=63)]
+
+
+@lru_cache(maxsize=64)
+def _decode_host(text: str) -> HostProcessor:
+    """Cached: each placement reads the processors of all nodes, and few of them differ."""
+    return msgspec.json.decode(text, type=HostProcessor)
+
+
+def decode_guest(text: str) -> GuestProcessor | None:
+    """Return the processor in a column, or None if the column is empty."""
+    return msgspec.json.decode(text, type=GuestProcessor) if text else None
+
+
+def encode_guest(guest: GuestProcessor | None) -> str:
+    """Return a processor as the text of a column."""
+    return msgspec.json.encode(guest).decode() if guest else ""
+
+
+def host_processors(db: Reader | Tx) -> dict[str, HostProcessor]:
+    """Return the processor of each node that has reported one, by the node's id."""
+    rows = db.all("SELECT * FROM node_processor ORDER BY node") if db.level >= LEVEL else []
+    return {row["node"]: _decode_host(row["processor"]) for row in rows}
+
+
+def host_processor(db: Reader | Tx, node: str) -> HostProcessor | None:
+    """Return the processor of a node, or None before its report."""
+    row = db.one("SELECT processor FROM node_processor WHERE node = ?", (node,)) if db.level >= LEVEL else None
+    return _decode_host(row["processor"]) if row else None
+
+
+def default_model(db: Reader | Tx) -> str:
+    """Return the CPU model of new VMs."""
+    row = db.one("SELECT cpu_model FROM processor_default WHERE one = 1") if db.level >= LEVEL else None
+    return str(row["cpu_model"]) if row else HOST_MODEL
+
+
+def find_model(db: Reader | Tx, name: str) -> str:
+    """Return a CPU model as QEMU spells it. Raises Invalid ``cpu-model-unknown`` if no node offers it."""
+    if name.lower() == DEFAULT_MODEL:
+        return default_model(db)
+    if name.lower() == HOST_MODEL:
+        return HOST_MODEL
+    for host in host_processors(db).values():
+        for model in host.models:
+            if model.name.lower() == name.lower():
+                return model.name
+    detail = f"no node offers the CPU model {name}"
+    hint = "girginosvm cpu-model list shows the models and their nodes"
+    raise Invalid("cpu-model-unknown", detail, hint=hint, errors=(FieldError("/cpu_model", detail),))
+
+
+def find_machine_type(tx: Tx, name: str, node_ids: Iterable[str]) -> str:
+    """Return a machine type as QEMU spells it. ``latest`` is the newest one that all of these nodes have. Raises
+    Invalid ``machine-type-unknown``."""
+    hosts = host_processors(tx)
+    if name.lower() == LATEST_MACHINE_TYPE:
+        offers = [hosts[node].machine_types for node in node_ids if node in hosts]
+        matches = [kind for offer in offers for kind in offer if all(kind in other for other in offers)]
+        detail = "the nodes of the VM have reported no common machine type"
+    else:
+        matches = [kind for host in hosts.values() for kind in host.machine_types if kind.lower() == name.lower()]
+        detail = f"no node offers the machine type {name}"
+    if not matches:
+        hint = "girginosvm node cpu NODE shows the machine types of a node"
+        raise Invalid("machine-type-unknown", detail, hint=hint, errors=(FieldError("/machine_type", detail),))
+    return matches[0]
+
+
+def _row(db: Reader | Tx, vm: str) -> Row | None:
+    return db.one("SELECT * FROM vm_processor WHERE vm = ?", (vm,)) if db.level >= LEVEL else None
+
+
+def to_settings(row: Row | None) -> ProcessorSettings:
+    """Return the settings in a row of ``vm_processor``."""
+    if row is None:
+        return ProcessorSettings()
+    return ProcessorSettings(cpu_model=row["cpu_model"], machine_type=row["machine_type"])
+
+
+def get_settings(db: Reader | Tx, vm: str) -> ProcessorSettings:
+    """Return what a VM gets at its next start."""
+    return to_settings(_row(db, vm))
+
+
+def store_settings(tx: Tx, vm: str, settings: ProcessorSettings) -> None:
+    """Set what a VM gets at its next start."""
+    if tx.level >= LEVEL:
+        tx.execute(
+            "INSERT INTO vm_processor VALUES (?, ?, ?, '') "
+            "ON CONFLICT DO UPDATE SET cpu_model = excluded.cpu_model, machine_type = excluded.machine_type",
+            (vm, settings.cpu_model, settings.machine_type),
+        )
+
+
+def record_observed(tx: Tx, vm: str, observed: GuestProcessor) -> None:
+    """Store the processor that a VM has on its node. Settings that were not recorded yet become those."""
+    before = get_settings(tx, vm)
+    tx.execute(
+        "INSERT OR REPLACE INTO vm_processor VALUES (?, ?, ?, ?)",
+        (vm, before.cpu_model or observed.model, before.machine_type or observed.machine_type, encode_guest(observed)),
+    )
+
+
+def guest_processor(db: Reader | Tx, vm: Row) -> GuestProcessor | None:
+    """Return what the guest of a VM depends on, or would if it started now. None: nothing is known about it.
+
+    A guest whose origin is not known is taken to have started on its present node."""
+    row = _row(db, vm["id"])
+    has_guest = db.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm["id"],))
+    guest = decode_guest(row["observed"]) if row and has_guest else None
+    if guest is not None and guest.acceleration:
+        return guest
+    settings, host = to_settings(row), host_processor(db, vm["node"])
+    guest = guest or GuestProcessor(model=settings.cpu_model or HOST_MODEL, machine_type=settings.machine_type)
+    return guest.started_on(host) if host else None
+
+
+def unsuitable_nodes(
+    db: Reader | Tx, settings: ProcessorSettings, guest: GuestProcessor | None = None
+) -> dict[str, tuple[str, PlacementMessage]]:
+    """Return the nodes on which a VM cannot start, or ``guest`` cannot continue, with error code and reason."""
+    if guest is None and settings in (ProcessorSettings(), ProcessorSettings(cpu_model=HOST_MODEL)):
+        return {}  # most new VMs; their placement need not read the processors of all nodes
+    reasons = {
+        node: (guest and lacks_to_continue(host, guest)) or lacks_to_start(host, settings)
+        for node, host in host_processors(db).items()
+    }
+    return {node: ("cpu-incompatible", reason) for node, reason in reasons.items() if reason}
+
+
+def require_startable(tx: Tx, settings: ProcessorSettings, node_ids: Iterable[str]) -> None:
+    """Raise Conflict ``cpu-incompatible`` if a VM with these settings cannot start on one of these nodes."""
+    unsuitable = unsuitable_nodes(tx, settings)
+    for node in node_ids:
+        if node in unsuitable:
+            name = nodes.node_name(tx, node)
+            hint = f"girginosvm node cpu {name} shows what the node offers"
+            raise Conflict("cpu-incompatible", f"node {name} {unsuitable[node][1].text}", hint=hint)

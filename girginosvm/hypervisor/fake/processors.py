@@ -1,0 +1,53 @@
+"""The processor of the fake host, and libvirt's checks of it. The section ``processor`` overrides any field."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host_types import DomainSpec
+from girginosvm.core.processor_types import HOST_MODEL, CpuModel, GuestProcessor, HostProcessor
+from girginosvm.hypervisor.fake.state import FakeHostState
+
+_FEATURES: Final = "aes avx avx2 bmi1 bmi2 cx16 fma lahf_lm lm movbe pni popcnt sse4.1 sse4.2 ssse3 xsave"
+PROCESSOR: Final = HostProcessor(
+    acceleration="tcg",
+    vendor="Intel",
+    features=tuple(_FEATURES.split()),
+    models=(CpuModel("Haswell-noTSX", 3, 48), CpuModel("Westmere", 2, 33), CpuModel("qemu64", 1, 26)),
+    machine_types=("pc-q35-7.2", "pc-q35-7.1"),
+)
+
+
+def host_processor(state: FakeHostState) -> HostProcessor:
+    """Return what this fake host offers to guests."""
+    return msgspec.convert({**msgspec.to_builtins(PROCESSOR), **state.section("processor")}, HostProcessor)
+
+
+def defined_processor(state: FakeHostState, spec: DomainSpec, before: GuestProcessor | None) -> GuestProcessor:
+    """Return the processor of a new definition. ``before`` is that of the definition which it replaces."""
+    host = host_processor(state)
+    before = before or GuestProcessor(model=HOST_MODEL, machine_type=host.machine_types[0])
+    defined = GuestProcessor(
+        model=spec.cpu_model or before.model, machine_type=spec.machine_type or before.machine_type
+    )
+    if defined.machine_type not in host.machine_types:
+        raise HostError("libvirt-refused", f"the emulator does not support machine type '{defined.machine_type}'")
+    return defined
+
+
+def require_runnable(state: FakeHostState, guest: GuestProcessor | None) -> None:
+    """Raise HostError if libvirt would not run this guest. It cannot tell that for the model ``host``."""
+    host = host_processor(state)
+    if guest and guest.model not in (HOST_MODEL, *(model.name for model in host.models)):
+        raise HostError("libvirt-refused", f"the CPU {guest.model} is incompatible with host CPU")
+    if guest and guest.machine_type not in host.machine_types:
+        raise HostError("libvirt-refused", f"the emulator does not support machine type '{guest.machine_type}'")
+
+
+def started_processor(state: FakeHostState, defined: GuestProcessor | None) -> GuestProcessor | None:
+    """Return the processor of a guest that starts here. Raises HostError as ``require_runnable`` does."""
+    require_runnable(state, defined)
+    return defined and defined.started_on(host_processor(state))

@@ -13,6 +13,7 @@ from xml.etree import ElementTree as ET
 import libvirt
 import msgspec
 
+from girginosvm.core.host_shutdown import STOP_REASON, HostShutdown
 from girginosvm.core.host_types import ObservedDomain, PowerState
 from girginosvm.core.hung_domains import NOT_RESPONDING
 from girginosvm.core.selftest_names import SELFTEST_VM
@@ -27,14 +28,16 @@ _MAX_HOST_REBOOT_S: Final = 600
 _EXCLUSIVE_PAUSES: Final = ("starting up", "migration")
 
 
-def list_domains(connection: Any, ended_by_host: Collection[str] = ()) -> tuple[ObservedDomain, ...]:
+def list_domains(
+    connection: Any, ended_by_host: Collection[str] = (), host_shutdown: HostShutdown | None = None
+) -> tuple[ObservedDomain, ...]:
     """Return all domains, ordered by id. ``ended_by_host`` has the ids of those whose QEMU was ended by a signal."""
     domains = []
     for domain in connection.listAllDomains(0):
         if domain.UUIDString() == SELFTEST_VM:  # must not be reported to the cluster as an unmanaged VM
             continue
         try:
-            domains.append(_observe(domain, ended_by_host))
+            domains.append(_observe(domain, ended_by_host, host_shutdown))
         except libvirt.libvirtError as error:
             if not connection.isAlive():
                 raise
@@ -53,7 +56,7 @@ def _undescribed_domain(domain: Any, reason: str) -> ObservedDomain:
     )
 
 
-def _observe(domain: Any, ended_by_host: Collection[str]) -> ObservedDomain:
+def _observe(domain: Any, ended_by_host: Collection[str], host_shutdown: HostShutdown | None) -> ObservedDomain:
     power, reason = to_power_state(*domain.state())
     persistent = bool(domain.isPersistent())
     is_exclusive = power is PowerState.PAUSED and reason in _EXCLUSIVE_PAUSES
@@ -65,6 +68,11 @@ def _observe(domain: Any, ended_by_host: Collection[str]) -> ObservedDomain:
             return _undescribed_domain(domain, NOT_RESPONDING)
     text = domain.XMLDesc(0)
     observed = parse_domain(text, power=power, reason=reason, persistent=persistent)
+    is_off = power is PowerState.CRASHED or (power is PowerState.STOPPED and reason in ("shutdown", "destroyed", ""))
+    if is_off and host_shutdown is not None and host_shutdown.has_guest(observed.id):
+        return msgspec.structs.replace(observed, power=PowerState.STOPPED, reason=STOP_REASON)
+    if power is PowerState.RUNNING and host_shutdown is not None:
+        host_shutdown.forget_guest(observed.id)
     has_ended = power is PowerState.CRASHED or (power is PowerState.STOPPED and reason == "shutdown")
     if has_ended and observed.id in ended_by_host:
         return msgspec.structs.replace(observed, power=PowerState.STOPPED, reason="destroyed")

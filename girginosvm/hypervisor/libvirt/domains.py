@@ -15,6 +15,7 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host_shutdown import HostShutdown
 from girginosvm.core.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.disk_switch import require_defined_disks
@@ -53,17 +54,25 @@ class LibvirtDomains:
     """Runs one call for each VM at a time. When a call hangs in libvirt after its caller was cancelled, the next one
     for that VM waits for its end, within its own timeout."""
 
-    def __init__(self, connection: LibvirtConnection, observer: LibvirtConnection | None = None) -> None:
+    def __init__(
+        self,
+        connection: LibvirtConnection,
+        observer: LibvirtConnection | None = None,
+        host_shutdown: HostShutdown | None = None,
+    ) -> None:
         """``observer``: a second connection, so that VMs can be observed while other calls hang."""
         self._connection = connection
         self._observer = observer or connection
+        self._host_shutdown = host_shutdown
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def observe(self) -> tuple[ObservedDomain, ...]:
         """Return all domains, managed or not, ordered by id."""
         ended_by_host = self._connection.ended_by_host
         return await first_answer(
-            lambda: self._observer.call("listing domains", lambda connection: list_domains(connection, ended_by_host))
+            lambda: self._observer.call(
+                "listing domains", lambda connection: list_domains(connection, ended_by_host, self._host_shutdown)
+            )
         )
 
     async def define(self, spec: DomainSpec) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from girginosvm.core.host_shutdown import HostShutdown
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
 from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
@@ -45,7 +46,8 @@ class LibvirtHost:
         image_sources: tuple[str, ...] = (),
     ) -> None:
         self._connection, self._observer = LibvirtConnection(libvirt_uri), LibvirtConnection(libvirt_uri)
-        self.domains: Domains = with_failpoints(LibvirtDomains(self._connection, self._observer), "domains")
+        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir))
+        self.domains: Domains = with_failpoints(domains, "domains")
         self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection), "migrations")
         self.volumes: Volumes = with_failpoints(HostVolumes(Path(root)), "volumes")
         self.replicas: Replicas = with_failpoints(DrbdReplicas(runtime_dir / "drbd"), "replicas")

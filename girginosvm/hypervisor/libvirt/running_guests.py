@@ -60,7 +60,7 @@ class RunningGuests:
                 domain.pMWakeup(0)
             # A paused guest may be one side of a migration, so only the agent resumes it. And a guest that was asked
             # during a migration could go off on the target, where it would count as stopped by itself.
-            if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING and domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE:
+            if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING and not _has_job(domain):
                 domain.shutdownFlags(flags)
 
         await self._connection.call_separately(f"shutting down {vm}", ask, timeout_s=70)
@@ -74,6 +74,14 @@ class RunningGuests:
         for vm in domains.keys() - self._known.keys():
             self._known[vm] = Guest(vm, domains[vm].name(), _is_managed(domains[vm]))
         return tuple(self._known[vm] for vm in sorted(domains))
+
+
+def _has_job(domain: Any) -> bool:
+    """Whether libvirt is migrating or saving the guest. If it cannot tell, the guest is asked rather than cut off."""
+    try:
+        return bool(domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE)
+    except libvirt.libvirtError:
+        return False
 
 
 def _is_managed(domain: Any) -> bool:

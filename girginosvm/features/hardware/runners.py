@@ -14,6 +14,7 @@ from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, G
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
 from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.host_state import current_taps
 from girginosvm.features.vm.report_diff import TRANSIENT_ERRORS
 from girginosvm.features.vm.step_runner import disk_spec
 from girginosvm.features.vm.task_runner import TaskContext, wait_until
@@ -60,7 +61,7 @@ async def _attach_interface(work: TaskContext, task: AttachInterfaceTask) -> Non
 
     async def is_ready() -> bool:
         has_bridge = any(bridge.name == nic.bridge and bridge.up for bridge in await host.bridges.observe())
-        return has_bridge and nic.tap in plans.current_taps((work.vm,), await host.filter.observe())
+        return has_bridge and nic.tap in current_taps((work.vm,), await host.filter.observe())
 
     try:
         await asyncio.wait_for(wait_until(is_ready), _NETWORK_TIMEOUT_S)

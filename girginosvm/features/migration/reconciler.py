@@ -31,6 +31,7 @@ from girginosvm.features.replica.readiness import wait_until_ready
 from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm import serial_log
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.host_state import current_taps
 from girginosvm.features.vm.load_desired import arriving_vms, desired_generation
 from girginosvm.features.vm.step_runner import StepRunner
 from girginosvm.features.work_queue import WorkQueue
@@ -159,7 +160,7 @@ class MigrationReconciler:
         """Whether its bridges and filters exist, so that it has its network as soon as it continues here."""
         host = self._context.host
         bridges = {bridge.name for bridge in await host.bridges.observe() if bridge.up}
-        taps = plans.current_taps((vm,), await host.filter.observe())
+        taps = current_taps((vm,), await host.filter.observe())
         return all(nic.bridge in bridges and nic.tap in taps for nic in vm.nics)
 
     async def _prepare(self, row: Row, vm: DesiredVm) -> None:

@@ -10,9 +10,9 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.core.pool_paths import pool_kind
 from girginosvm.core.units import MIB
-from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.hypervisor.drivers import Host
 
@@ -57,7 +57,7 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
     filtered_taps: frozenset[str] = frozenset()
     with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
         bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
-        filtered_taps = plans.current_taps(vms, await host.filter.observe())
+        filtered_taps = current_taps(vms, await host.filter.observe())
     full_pools = await _full_pools(host, vms, domains)
     return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools)
 
@@ -73,3 +73,9 @@ async def _full_pools(host: Host, vms: tuple[DesiredVm, ...], domains: dict[str,
         if is_full and pool_kind(pool) != "lvm":
             full.add(pool)
     return frozenset(full)
+
+
+def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:
+    """The taps whose filter is in force, with the newest rules of the VM's firewall."""
+    revisions = {spec.tap: spec.revision for spec in filters}
+    return frozenset(nic.tap for vm in vms for nic in vm.nics if revisions.get(nic.tap, -1) >= vm.firewall_revision)

@@ -13,7 +13,6 @@ import msgspec
 from girginosvm.core.host_types import ObservedDomain, PowerState, drive_serial
 from girginosvm.core.hung_domains import is_hung
 from girginosvm.core.messages import Message, message
-from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
 
 
@@ -256,14 +255,13 @@ def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple
 def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     """Start or resume the guest of a defined domain, then reboot it if that was requested."""
     domain = observed.domain
-    if observed.host_shuts_down:  # a paused guest could not react to the host's request
-        resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
-        return resume if resume and isinstance(resume[-1], Wait) else (*resume, Wait(message("step.host-shutdown")))
-    if domain is None or not _has_guest(domain):
-        return (Start("its desired state is on"), Done())
-    resume = _plan_resume(desired, observed, domain) if domain.power is PowerState.PAUSED else ()
+    resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
     if resume and isinstance(resume[-1], Wait):
         return resume
+    if observed.host_shuts_down:  # a paused guest could not react to the host's request
+        return (*resume, Wait(message("step.host-shutdown")))
+    if domain is None or not _has_guest(domain):
+        return (Start("its desired state is on"), Done())
     if not _reboot_is_due(desired, domain):
         return (*resume, Done())
     if guest_lacks(desired, domain) and not _is_expired(desired, observed):  # only a new QEMU has the changes
@@ -310,12 +308,6 @@ def _is_expired(desired: DesiredVm, observed: ObservedVm) -> bool:
     now_ms = max(observed.now_ms, observed.wall_ms)
     is_old = bool(desired.requested_ms) and now_ms - desired.requested_ms > REQUEST_TIMEOUT_MS
     return is_old and not observed.request_confirmed
-
-
-def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:
-    """The taps whose filter is in force, with the newest rules of the VM's firewall."""
-    revisions = {spec.tap: spec.revision for spec in filters}
-    return frozenset(nic.tap for vm in vms for nic in vm.nics if revisions.get(nic.tap, -1) >= vm.firewall_revision)
 
 
 def _network_not_ready(desired: DesiredVm, observed: ObservedVm) -> Message | None:

@@ -40,7 +40,7 @@
 --noinclude-dlls=liblzma.so*
 --noinclude-dlls=libbz2.so*
 --noinclude-dlls=libuuid.so*
---noinclude-dlls=libzstd.so*
+--noinclude-dlls=libsqlite3.so*
 
 # not needed at run time (pyroute2 needs unittest.mock: unittest stays)
 --nofollow-import-to=pyroute2.fixtures

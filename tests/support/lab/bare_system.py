@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.support.lab import guest_image
 from tests.support.lab.debian_packages import DEBIAN_12, MIRROR
 
-LIBRARIES = "libvirt0,libssl3,libexpat1,libffi8"
+LIBRARIES = "libvirt0,libssl3,libexpat1,libffi8,libsqlite3-0"
 UNNEEDED_PATHS = ("usr/share/doc", "usr/share/locale", "usr/share/man", "var/cache/apt", "var/lib/apt/lists")
 START = """
 mount --bind "$1" "$2/opt"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs what the tests and the demo need: distribution packages, the virtual environment, npm modules.
-# Run it from anywhere; as root, if packages are missing. The second run compares a stamp and ends at once.
+# Run as root, from anywhere. The second run compares a stamp and ends at once.
 #
 #   VENV=DIR  another virtual environment than .venv (it is then not written to)
 set -eu
@@ -24,6 +24,7 @@ ready() {
     [ -d tests/panel/node_modules ] && [ -d assets/web/vendor ]
 }
 if ready; then exit 0; fi
+[ "$(id -u)" = 0 ] || { say "needs root to install packages; run make tools once as root"; exit 1; }
 mkdir -p .cache
 
 packages_debian() {
@@ -38,7 +39,6 @@ packages_debian() {
         dpkg-query -W -f='${Status}' "$name" 2>/dev/null | grep -q 'ok installed' || missing="$missing $name"
     done
     [ -n "$missing" ] || return 0
-    [ "$(id -u)" = 0 ] || { say "needs root to install$missing; run make tools once as root"; exit 1; }
     apt-get -qq update
     say "installing$missing"
     [ -w /usr ] || { say "/usr is read-only: cannot install$missing"; exit 1; }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import typing
 from collections.abc import Mapping
 from typing import Any, Final
@@ -125,6 +126,8 @@ def _with_public_names(schema: Any, names: Mapping[str, str]) -> Any:
     if not isinstance(schema, dict):
         return schema
     renamed = {names.get(key, key): _with_public_names(value, names) for key, value in schema.items()}
+    if isinstance(renamed.get("description"), str):  # a docstring, which is indented before Python 3.13
+        renamed["description"] = inspect.cleandoc(renamed["description"])
     if isinstance(title := renamed.get("title"), str):
         renamed["title"] = names.get(title, title)
     if isinstance(reference := renamed.get("$ref"), str):
@@ -143,7 +146,7 @@ def _operation(
     operation: dict[str, Any] = {
         "operationId": kind.action.name,
         "summary": action.summary,
-        "description": kind.__doc__ or "",
+        "description": inspect.cleandoc(kind.__doc__ or ""),
         "tags": [action.resource],
         "x-permission": action.permission,
         "x-cli": action.cli,

@@ -114,13 +114,23 @@ def test_golden_forms() -> None:
     assert outdated_files({"forms.json": to_json(openapi.form_schemas(REGISTRY))}) == []
 
 
+class SameOnEveryPython(argparse.RawDescriptionHelpFormatter):
+    """Names the value after each spelling of an option. Python 3.13 would name it only after the last."""
+
+    def _format_action_invocation(self, action: argparse.Action) -> str:
+        if not action.option_strings or action.nargs == 0:
+            return super()._format_action_invocation(action)
+        value = self._format_args(action, action.dest.upper())
+        return ", ".join(f"{option} {value}" for option in action.option_strings)
+
+
 def test_golden_command_line_help(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     out = io.StringIO()
     assert CommandLine("girginosvm", out, out, {}).run(["--help"]) == 0
     files = {"overview.txt": out.getvalue()}
     for command in (*COMMANDS, *commands.LOCAL_COMMANDS):
-        parser = command_parser.build_parser(command, "girginosvm", argparse.RawDescriptionHelpFormatter)
+        parser = command_parser.build_parser(command, "girginosvm", SameOnEveryPython)
         files[f"{str(command['name']).replace(' ', '-')}.txt"] = parser.format_help()
     assert outdated_files(files, "cli-help") == []
 

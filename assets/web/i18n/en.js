@@ -1205,6 +1205,7 @@ export default {
   "checked.settings": "Settings",
   "doctor.title": "Health checks",
   "doctor.again": "Run again",
+  "reason.api-error": "could not continue after a migration or a snapshot",
   "reason.booted": "started",
   "reason.crashed": "crashed",
   "reason.daemon": "stopped by libvirt",

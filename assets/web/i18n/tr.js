@@ -1205,6 +1205,7 @@ export default {
   "checked.settings": "Ayarlar",
   "doctor.title": "Sağlık denetimleri",
   "doctor.again": "Yeniden çalıştır",
+  "reason.api-error": "taşıma ya da anlık görüntüden sonra devam edemedi",
   "reason.booted": "başlatıldı",
   "reason.crashed": "çöktü",
   "reason.daemon": "libvirt durdurdu",

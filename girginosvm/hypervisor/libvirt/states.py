@@ -45,7 +45,7 @@ _REASONS: Final = {
     for state, prefix in _REASON_PREFIX.items()
     for name in sorted(dir(libvirt), reverse=True)  # of two names for one number the first in the alphabet counts
     if name.startswith(prefix) and not name.endswith(_NO_REASONS)
-}
+} | {(libvirt.VIR_DOMAIN_PAUSED, 14): "API_ERROR"}  # of libvirt 9.2; the compiled build has the names of 9.0
 
 
 def to_power_state(state: int, reason: int) -> tuple[PowerState, str]:

@@ -30,6 +30,7 @@ all:
   --key FINGERPRINT           accept only a bundle that this key has signed, in place of the installed key
   --bundle FILE               verify this other bundle with the installed key, then run its installer
   --check                     check host and bundle, and change nothing
+  --skip-host-test            do not start a small VM to test the host (girginosvm selftest --host)
   --non-interactive           never ask"
 
 readonly DATA=/var/lib/girginosvm
@@ -37,12 +38,13 @@ readonly KEPT=$DATA/installer                  # the installed bundle; further n
 readonly NEW=$DATA/installer.new               # the bundle that is being installed
 readonly VERIFIED=$DATA/installer.verified     # the bundle of --bundle
 readonly UNFINISHED=$DATA/installer.unfinished # exists while packages are being installed
+readonly TESTED=/run/girginosvm-install.tested # the last change of packages after which the program has worked
 readonly FIRST_PASSWORD=$DATA/pki/first-password # until the first administrator has another one
 readonly SETTINGS=/etc/girginosvm/girginosvm.toml
 readonly LOG=/var/log/girginosvm-install.log
 
 mode='' public_url=${GIRGINOSVM_CENTER_PUBLIC_URL:-} admin_email='' admin_password='' admin_password_file=''
-center='' token='' token_file='' node_name='' address='' key='' bundle='' check='' ask=yes
+center='' token='' token_file='' node_name='' address='' key='' bundle='' check='' ask=yes host_test=yes
 problems=() arguments=()
 
 say() { printf 'girginosvm: %s\n' "$*" >&2; }
@@ -59,6 +61,7 @@ read_arguments() {
         case $name in
         --check) check=yes arguments+=("$1"); shift; continue ;;
         --non-interactive) ask='' arguments+=("$1"); shift; continue ;;
+        --skip-host-test) host_test='' arguments+=("$1"); shift; continue ;;
         -h | --help) echo "$USAGE"; exit 0 ;;
         esac
         value=''
@@ -321,6 +324,18 @@ install_packages() {
     rm $UNFINISHED
 }
 
+# Whether the program works with the libraries of this host. A service would only end, again and again.
+test_program() {
+    local output change
+    change=$(rpm -qa --qf '%{INSTALLTID}\n' | sort -n | tail -n 1)
+    if grep -qsxF "$change" $TESTED; then return; fi
+    say "checking the installed program"
+    output=$(girginosvm selftest 2>&1 </dev/null | tee -a $LOG) ||
+        fail "the installed program does not work on this host; correct this, and run the installer again:" \
+            "$(grep -m 1 FAILED <<<"$output" || tail -n 1 <<<"$output")"
+    echo "$change" >$TESTED
+}
+
 # Writes one line of the settings file.
 set_setting() {
     if grep -qxF "$1 = $2" $SETTINGS; then return; fi
@@ -388,6 +403,26 @@ own_address() {
         sed -n '/"api":/h; /"here": true/{x; s/.*"api": "\(.*\):[0-9]*".*/\1/p}'
 }
 
+# Starts a small VM. This comes before the join, so that a host which cannot run VMs gets none from a cluster.
+test_host() {
+    local output status=0 line result
+    [[ -n $host_test && $mode != witness ]] || return 0
+    say "testing this host with a small VM"
+    output=$(girginosvm selftest --host 2>&1 </dev/null | tee -a $LOG) || status=$?
+    result=$(tail -n 1 <<<"$output")
+    while read -r line; do
+        [[ $line != *": warning: "* ]] || warn "${line/: warning: /: }"
+    done <<<"$output"
+    if [ $status = 0 ] || [ $status = 5 ]; then # 5: a witness that is upgraded without --mode
+        say "$result"
+    elif [ $status = 7 ] && [ -e $KEPT ] && [ -z "$center" ]; then # a node that its VMs have filled is upgraded, too
+        warn "$result; later, run: girginosvm selftest --host"
+    else
+        fail "girginosvm runs, but this host has not passed its test${center:+, so no join was tried};" \
+            "correct this, and run the installer again: $result"
+    fi
+}
+
 # Prints a column of this node in the list of centers (node,name,state,bind,public_url); nothing if it is no center.
 center_column() {
     local name
@@ -436,8 +471,9 @@ join_cluster() {
         fail "girginosvm runs, but has not joined the cluster; correct this, and run the installer again: ${error#girginosvm: }"
 }
 
-# Last step: from here on this release and its key are the installed ones.
+# From here on this release and its key are the installed ones. It is the last step of a first installation.
 keep_bundle() {
+    [ -e $NEW ] || return 0
     rm -rf $KEPT.old
     [ ! -e $KEPT ] || mv $KEPT $KEPT.old
     mv $NEW $KEPT
@@ -491,9 +527,12 @@ main() {
     [ -z "$check" ] || { say "no problems found"; exit 0; }
 
     install_packages
+    test_program
     write_settings
     open_firewall
     start_services
+    [ ! -e $KEPT ] || keep_bundle # an upgrade is complete here, whatever the test of the host finds
+    test_host
     join_cluster
     [ "$mode" != center ] || promote_center
     keep_bundle

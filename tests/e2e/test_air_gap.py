@@ -18,6 +18,7 @@ pytestmark = pytest.mark.lab
 ADDRESS = "192.0.2.1"
 PREPARE = f"""{installable.PREPARE}
 printf 'user = "qemu"\\ngroup = "qemu"\\n' >etc/libvirt/qemu.conf
+rm -f dev/kvm
 """
 # The only way out is a cable whose other end answers nothing. DNS servers are behind it, too.
 NETWORK = f"""
@@ -57,7 +58,7 @@ def test_nothing_leaves_a_host_without_internet(tiny: Path, tmp_path: Path) -> N
         host.run("bash", "-euc", NETWORK)
         shutil.copy(installable.build_bundle(tmp_path, package, key, dependencies), host.files / "root/install.sh")
         shutil.copy(tiny, host.files / "root/tiny.qcow2")
-        host.run("bash", "/root/install.sh", "--mode=center", timeout=300)
+        assert "this host runs VMs" in host.run("bash", "/root/install.sh", "--mode=center", timeout=300).stderr
 
         password = (host.files / "var/lib/girginosvm/pki/first-password").read_text().strip()
         panel = ("curl", "-ksSf", f"https://{ADDRESS}:1997")

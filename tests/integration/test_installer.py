@@ -15,7 +15,8 @@ from typing import Any, Final, NamedTuple
 import pytest
 
 from girginosvm import __version__
-from tests.support.lab import installable
+from girginosvm.daemon.installation.installer import failure_reason
+from tests.support.lab import installable, machine
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.systemd_host import SystemdHost
 from tests.support.node_processes import REPO
@@ -24,6 +25,12 @@ pytestmark = pytest.mark.host
 
 KEPT: Final = "/var/lib/girginosvm/installer"
 PASSWORD: Final = "correct horse battery"
+NO_VM: Final = "--skip-host-test"
+# Without /dev/kvm the VM of the installer's test is emulated at once, also where that device exists but is useless.
+PREPARE: Final = f"""{installable.PREPARE}
+printf 'user = "qemu"\\ngroup = "qemu"\\n' >etc/libvirt/qemu.conf
+rm -f dev/kvm
+"""
 COMMAND_OF_MANUAL: Final = """
 curl -fsSL file:///root/install.sh -o /tmp/i.sh && \\
   GIRGINOSVM_CENTER_PUBLIC_URL=https://center.yourdomain.com:1997 \\
@@ -70,7 +77,7 @@ class Host(SystemdHost):
     """An AlmaLinux 10 host on which nothing is installed."""
 
     def __init__(self, name: str = "h1", switch: Switch | None = None) -> None:
-        super().__init__(name, switch=switch, prepare=installable.PREPARE)
+        super().__init__(name, switch=switch, prepare=PREPARE)
 
     def start(self) -> None:
         super().start()
@@ -90,6 +97,10 @@ class Host(SystemdHost):
         """The JSON output of a command of girginosvm."""
         return json.loads(self.run("girginosvm", *command, "-f", "json").stdout)
 
+    def hide_data_from_qemu(self) -> None:
+        """Take away the right of QEMU's user to pass through /var/lib, until ``chmod 755``."""
+        self.run("chmod", "750", "/var/lib")
+
     def installed(self) -> str:
         """The installed package."""
         return self.run("rpm", "-q", "girginosvm", check=False).stdout.strip()
@@ -103,6 +114,7 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
         center.copy(releases[0].bundle)
         code, output = center.install("--mode=center")
         assert code == 0, output
+        assert "girginosvm: this host runs VMs" in output
         assert f"https://{center.address}:1997" in output
         assert "/var/lib/girginosvm/pki/first-password" in output
 
@@ -110,12 +122,19 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
         shutil.copytree(f"{center.files}{KEPT}", node.files / "root/installer")
         token = center.read("membership", "token", "create")["token"]
         join = ("--mode=node", "--non-interactive", "--center", f"https://{center.address}:1997", "--token-file", "-")
+        node.hide_data_from_qemu()
+        code, output = node.install(*join, stdin=token, script="/root/installer/install.sh")
+        reason = failure_reason(output.splitlines())  # what the panel shows
+        assert (code, "step start failed" in reason, "Permission denied" in reason) == (1, True, True), output
+        assert [member["name"] for member in center.read("membership", "status")["members"]] == ["h1"]
+
+        node.run("chmod", "755", "/var/lib")
         code, output = node.install(*join, stdin=token, script="/root/installer/install.sh")
         assert code == 0, output
         assert [member["name"] for member in center.read("membership", "status")["members"]] == ["h1", "h2"]
 
-        code, output = node.install(*join, stdin=token, script=f"{KEPT}/install.sh")
-        assert (code, "this node is in the cluster of" in output) == (0, True), output
+        code, output = node.install(*join, NO_VM, stdin=token, script=f"{KEPT}/install.sh")
+        assert (code, "this node is in the cluster of" in output, "small VM" in output) == (0, True, False), output
 
         (witness.files / "etc/ssh/sshd_config.d/lab.conf").write_text("PermitRootLogin yes\n")
         witness.run("chpasswd", stdin=f"root:{PASSWORD}")
@@ -129,12 +148,23 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
             ("h2", False),
             ("h3", True),
         ]
+        code, output = witness.install(script=f"{KEPT}/install.sh")
+        assert (code, "not tested: this node is a witness" in output) == (0, True), output
+
+
+def test_services_are_not_started_if_libvirt_cannot_be_loaded(releases: tuple[Release, Release]) -> None:
+    with Host() as host:
+        host.copy(releases[0].bundle)
+        host.run("bash", "-c", "echo damaged >/usr/lib/x86_64-linux-gnu/libvirt.so.0")
+        code, output = host.install("--mode=node")
+        assert (code, "libvirt.so.0: file too short" in output.splitlines()[-1]) == (1, True), output
+        assert host.run("systemctl", "is-active", "girginosvm", check=False).stdout == "inactive\n"
 
 
 def test_scripts_pass_shellcheck() -> None:
     scripts = sorted((REPO / "packaging").rglob("*.sh"))
     assert scripts
-    assert installable.run("shellcheck", "--severity=warning", *scripts) == ""
+    assert installable.run(*machine.on_machine("shellcheck", "--severity=warning", *scripts)) == ""
 
 
 def test_bundle_with_missing_dependencies_is_not_made(releases: tuple[Release, Release], tmp_path: Path) -> None:
@@ -213,7 +243,7 @@ def test_killed_installation_is_continued(releases: tuple[Release, Release]) -> 
     """Kills each run at the first step that no earlier run has reached. dnf is killed, too, while it runs a script."""
     seen: set[str] = set()
     failures: list[list[str]] = []
-    command = ("bash", "/root/install.sh", "--mode=center", "--node-name=n1", "--admin-password-file=-")
+    command = ("bash", "/root/install.sh", "--mode=center", "--node-name=n1", "--admin-password-file=-", NO_VM)
     with Host() as host:
         host.copy(releases[0].bundle)
         semodule = host.files / "usr/sbin/semodule"
@@ -259,7 +289,7 @@ def test_killed_installation_is_continued(releases: tuple[Release, Release]) -> 
         calls = (host.files / "root/semodule-calls").read_text()
         code, output = host.install()
         assert (code, "run the installer again" in output) == (1, True), output
-        code, output = host.install()
+        code, output = host.install(NO_VM)
         assert code == 0, output
         assert host.installed() == f"girginosvm-{__version__}-2.el10.x86_64"
         assert len((host.files / "root/semodule-calls").read_text()) > len(calls) + 1
@@ -270,7 +300,7 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
     fingerprint = installable.run("ssh-keygen", "-lf", new.foreign.parent.with_name("other-2.pub")).split()[1]
     with Host() as host:
         host.copy(old.bundle)
-        in_terminal = ("script", "-qec", "bash /root/install.sh --mode=center", "/dev/null")
+        in_terminal = ("script", "-qec", f"bash /root/install.sh --mode=center {NO_VM}", "/dev/null")
         output = host.run(*in_terminal, stdin=f"{PASSWORD}\n{PASSWORD}\n", timeout=300).stdout
         assert "the one that you have given" in output
         first = host.installed()
@@ -278,7 +308,7 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
         program = host.files / "usr/libexec/girginosvm/girginosvm.bin"
         program.write_text("damaged")
         (host.files / "etc/girginosvm/girginosvm.toml").unlink()
-        code, output = host.install()
+        code, output = host.install(NO_VM)
         assert (code, "damaged" in program.read_text()) == (0, False), output
 
         for bundle, script in ((new.foreign, "/root/install.sh"), (new.foreign, f"{KEPT}/install.sh")):
@@ -309,8 +339,11 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
 
         host.copy(new.bundle)
         started = host.run("systemctl", "show", "-P", "MainPID", "girginosvm").stdout
+        host.hide_data_from_qemu()  # that is reported, but the upgrade is complete
         code, output = host.install("--bundle", "/root/install.sh", script=f"{KEPT}/install.sh")
-        assert code == 0, output
+        assert (code, "step start failed" in output.splitlines()[-1]) == (1, True), output
+        host.run("chmod", "755", "/var/lib")
+        assert "-2.el10" in host.run("ls", f"{KEPT}/packages").stdout
         assert host.installed() == first.replace("-1.el10", "-2.el10")
         assert host.run("systemctl", "show", "-P", "MainPID", "girginosvm").stdout != started
         assert [center["state"] for center in host.read("center", "status")] == ["serving"]
@@ -320,7 +353,7 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
         assert (code, "which is newer than" in output) == (1, True), output
 
         host.copy(new.foreign)
-        code, output = host.install("--key", fingerprint)
+        code, output = host.install("--key", fingerprint, NO_VM)
         assert code == 0, output
         assert fingerprint in host.run("ssh-keygen", "-lf", f"{KEPT}/signer.pub").stdout
 

@@ -92,6 +92,15 @@ class RoutingSpec(msgspec.Struct, frozen=True):
     forwarded: tuple[str, ...] = ()
 
 
+class TapSpec(msgspec.Struct, frozen=True):
+    """The device on the host of an interface with this MAC address, and the bridge and MTU of its network."""
+
+    tap: str
+    mac: str
+    bridge: str
+    mtu: int = 1500
+
+
 class Announcement(msgspec.Struct, frozen=True):
     """The addresses of an interface on this host. With ``is_routed`` the host announces them as its own."""
 

@@ -16,6 +16,7 @@ from girginosvm.core.network_types import (
     PinViolation,
     RouterAdvertisement,
     RoutingSpec,
+    TapSpec,
 )
 
 
@@ -71,7 +72,7 @@ class PacketFilter(Protocol):
 
 
 class Routing(Protocol):
-    """VLANs, routes, tunnels and gateways of networks whose bridges exist."""
+    """VLANs, routes, tunnels, gateways and taps of networks whose bridges exist."""
 
     async def problem(self, spec: RoutingSpec) -> str:
         """Return why this host could not have these networks, or an empty text. Changes nothing."""
@@ -79,6 +80,18 @@ class Routing(Protocol):
 
     async def apply(self, spec: RoutingSpec) -> dict[str, str]:
         """Set up these networks, and remove what others have left. Returns why some have failed, by bridge."""
+        ...
+
+    async def tap_faults(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
+        """Return what is wrong with bridge, state, MTU or port settings of those of these taps that exist, by tap."""
+        ...
+
+    async def repair_taps(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
+        """Correct the faults of these taps. Returns why some have failed, by tap."""
+        ...
+
+    def events(self) -> AsyncIterator[None]:
+        """Yield soon after a device of the host has changed, at most once a second."""
         ...
 
 

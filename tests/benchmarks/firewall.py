@@ -21,7 +21,7 @@ SECONDS = 0.5
 
 def measure() -> None:
     with ExitStack() as stack:
-        plain, lab = NetworkLab(stack, 1), NetworkLab(stack, 1)
+        plain, lab = (NetworkLab(stack, 1, has_services=False) for _ in range(2))
         (node,) = lab.nodes
         add_node(lab.engine, node.id, memory_gb=1024)
         add_pool(lab.engine, node.id, free_gb=10_000)

@@ -1,7 +1,8 @@
-"""Fixtures for the tests of drivers: a network namespace, which the test process enters and leaves, and a lab host."""
+"""Fixtures for the tests of drivers: a network namespace, which the test process enters and leaves, and labs."""
 
 from __future__ import annotations
 
+import contextlib
 import os
 import secrets
 import subprocess
@@ -28,6 +29,15 @@ def namespace() -> Iterator[str]:
         enter_namespace(f"/proc/self/fd/{original}")
         os.close(original)
         subprocess.run(["ip", "netns", "del", name], check=True)
+
+
+@pytest.fixture
+def new_lab() -> Iterator[Any]:
+    """Creates a ``NetworkLab``, by default with one node."""
+    from tests.support.network_lab import NetworkLab
+
+    with contextlib.ExitStack() as stack:
+        yield lambda node_count=1, **options: NetworkLab(stack, node_count, **options)
 
 
 @pytest.fixture(scope="module")

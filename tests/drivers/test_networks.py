@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
-import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -25,17 +23,11 @@ from tests.support import network_scenarios, spoofed_frames
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
-from tests.support.network_lab import OUTSIDE, OUTSIDE6, Namespace, NetworkLab
+from tests.support.network_lab import OUTSIDE6, Namespace
 from tests.support.network_scenarios import DUAL_STACK, SCENARIOS
 
 pytestmark = pytest.mark.host
 ROUTER_MAC, INTRUDER_MAC = "02:00:00:00:01:01", "02:00:00:00:06:66"
-
-
-@pytest.fixture
-def new_lab():
-    with contextlib.ExitStack() as stack:
-        yield lambda node_count=1: NetworkLab(stack, node_count)
 
 
 def plug_in(lab, port, mac, *addresses):
@@ -65,17 +57,20 @@ def test_scenario_passes_and_next_agent_has_nothing_to_change(scenario, new_lab,
 
 @pytest.mark.lab
 @pytest.mark.parametrize(
-    "scenarios",
+    ("scenario", "options"),
     [
-        pytest.param([network_scenarios.vlan_is_tagged_on_the_uplink_and_locked], id="vlan"),
-        pytest.param(SCENARIOS, id="others", marks=pytest.mark.soak),
+        pytest.param(network_scenarios.vlan_is_tagged_on_the_uplink_and_locked, ["--without-services"], id="vlan"),
+        *(
+            pytest.param(scenario, [], id=scenario.__name__, marks=pytest.mark.soak)
+            for scenario in (network_scenarios.network_manager_leaves_the_vlan_on_its_card_alone, *SCENARIOS)
+        ),
     ],
 )
-def test_scenarios_pass_with_connection_tracking_of_bridges(scenarios):
-    names = [scenario.__name__ for scenario in scenarios]
+def test_scenario_passes_with_connection_tracking_of_bridges(scenario, options):
+    """In an emulated host, firewalld and NetworkManager need minutes."""
     with KernelHosts(1) as machines:
-        command = ("env", "-C", CHECKOUT, sys.executable, "-m", network_scenarios.__name__, *names)
-        assert machines.hosts[0].run(*command, timeout=1400).stdout.split() == names
+        command = ("env", "-C", CHECKOUT, sys.executable, "-m", network_scenarios.__name__, *options, scenario.__name__)
+        assert machines.hosts[0].run(*command, timeout=1400).stdout.split() == [scenario.__name__]
 
 
 def test_no_spoofed_frame_passes_during_migration(new_lab, monkeypatch):
@@ -121,6 +116,7 @@ def test_reload_of_nftables_is_corrected_for_all_tables(new_lab):
     guest = lab.create_guest(lab.run(CreateVpc(name="lan", cidr="10.9.0.0/24")), firewall="web")
     before = sorted(guest.node.run("nft", "-s", "list ruleset").splitlines())
     guest.node.run("nft", "flush ruleset")
+    guest.node.services.reload_firewalld()
     lab.reconcile()
     assert sorted(guest.node.run("nft", "-s", "list ruleset").splitlines()) == before
 
@@ -219,35 +215,3 @@ def test_network_that_would_not_work_on_the_host_is_refused(new_lab, command, re
     lab.nodes[0].ip("link add br-host type bridge", "link add eth1 master br-host type veth")
     with pytest.raises(Problem, match=reason):
         lab.run(command)
-
-
-PRIVATE_DIRECTORIES = """
-mount --make-rprivate /
-for directory in /run /etc/firewalld /var/log; do mount -t tmpfs tmpfs $directory; done
-cp -r "$1"/packaging/rpm/firewalld/* /etc/firewalld
-mkdir /run/dbus
-"""
-
-
-def test_firewalld_forwards_packets_of_vms_and_protects_the_host(new_lab):
-    lab = new_lab()
-    (node,) = lab.nodes
-    routed = lab.create_guest(lab.run(AddNetwork(name="one", bridge="br-one", cidr="198.51.100.77/32")), firewall="web")
-    private = lab.create_guest(lab.run(CreateVpc(name="vpc", cidr="10.9.0.0/24")))
-    assert node.call(ctypes.CDLL(None).unshare, 0x20000) == 0  # CLONE_NEWNS
-    node.run("sh", "-ec", PRIVATE_DIRECTORIES, "sh", CHECKOUT)
-    for command, check in (
-        (("dbus-daemon", "--system", "--nofork", "--nopidfile"), "test -S /run/dbus/system_bus_socket"),
-        (("firewalld", "--nofork", "--nopid"), "firewall-cmd --state"),
-    ):
-        process = lab.stack.enter_context(node.call(subprocess.Popen, command))
-        lab.stack.callback(process.kill)
-        wait_until(lambda check=check: "ready" in node.run("sh", "-c", f"! {check} || echo ready"), 90, command[0])
-    assert all(guest.is_blocked(lab.outside, OUTSIDE) for guest in (routed, private))
-    node.restart_agent()
-    lab.reconcile()
-    assert (lab.outside.seen_as(routed, routed.address), private.seen_as(lab.outside, OUTSIDE)) == (
-        OUTSIDE,
-        node.address,
-    )
-    assert routed.is_blocked(node, node.address, 22)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.hypervisor.fake.state import FakeHostState
 from tests.support.kill_points import kill_points
 from tests.support.node_cluster import join, run_nodes
 from tests.support.node_processes import create_qcow2
@@ -18,6 +20,8 @@ REQUESTS = {
     ),
     "routing.problem": ("POST", "/v1/vpcs", {"name": "a{n}", "cidr": "10.0.0.0/24"}),
     "routing.apply": ("POST", "/v1/networks", {"name": "b{n}", "bridge": "br{n}"}),
+    "routing.tap_faults": ("POST", "/v1/networks", {"name": "d{n}", "bridge": "br{n}"}),
+    "routing.repair_taps": ("POST", "/v1/networks", {"name": "e{n}", "bridge": "br{n}"}),
     "neighbours.announce": ("POST", "/v1/vms/web/arp-flush", {}),
     "neighbours.forget": ("POST", "/v1/vms/web/arp-flush", {}),
     "neighbours.probe": ("POST", "/v1/leases/sync", {}),
@@ -64,6 +68,9 @@ def test_request_completes_after_kill(nodes, point):
     body = body and {name: value.format(n=number) if isinstance(value, str) else value for name, value in body.items()}
     killed = len(node.killed)
     (node.root / "fuse").write_text(point)
+    if "repair_taps" in point:
+        with FakeHostState(node.root / "var/lib/girginosvm/fake-host.json").edit("taps") as faults:
+            faults[tap_name(node.call("GET", "/v1/vms/web")["id"], 0)] = "it is down"
     answer = node.call(method, path, body, key=f"k{number}" * (method == "POST"))
     assert "code" not in answer, answer
     node.wait_until(lambda: len(node.killed) > killed, point)

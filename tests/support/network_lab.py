@@ -1,6 +1,7 @@
 """Nodes and guests as network namespaces, with the real commands, reconcilers and network drivers.
 
-The nodes' uplinks end at the namespace ``outside``, which is their router. All namespaces end with this process.
+The nodes' uplinks end at the namespace ``outside``, which is their router. Each node has firewalld, NetworkManager and
+a strict reverse path filter, as a new AlmaLinux host. All namespaces end with this process.
 """
 
 from __future__ import annotations
@@ -20,14 +21,16 @@ from pathlib import Path
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
+from girginosvm.core.host_types import ObservedDomain, ObservedNic, PowerState
 from girginosvm.features.arpguard.reconciler import ArpGuardReconciler
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.ipam.reconciler import AnnouncementReconciler
 from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.reports import CompleteMigration, ReportTargetReady
+from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.cloud_init import network_config
+from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.load_desired import desired_vms
 from girginosvm.features.vm.reports import ReportVm
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
@@ -37,6 +40,7 @@ from girginosvm.hypervisor.net.routing import KernelRouting
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.member_records import FIRST, SECOND, add_member
+from tests.support.network_services import HostServices
 from tests.support.node_records import add_pool, create_vm
 
 OUTSIDE, OUTSIDE6 = "198.51.100.1", "2001:db8:ffff::1"
@@ -91,7 +95,7 @@ class Namespace:
             client = self.socket(family)
             client.bind(("", source_port))
             client.setblocking(False)
-            client.connect_ex((address, port))
+            self.call(lambda: client.connect_ex(socket.getaddrinfo(address, port)[0][4]))  # it may name a device
             if not select.select([listener], [], [], seconds)[0]:
                 client.close()
                 return None
@@ -111,28 +115,48 @@ class Namespace:
         return self.connect(server, address, port, seconds=0.2) is None
 
 
+class _Domains(dict):
+    """Stands for libvirt: the domain of each guest of a node, by its id."""
+
+    async def observe(self):
+        return tuple(self.values())
+
+
 class NetworkNode(Namespace):
-    def __init__(self, lab, member, number):
+    def __init__(self, lab, member, number, cluster_address):
         super().__init__(lab.stack)
         self.id, self.address, self.mac = member, f"198.51.100.1{number}", f"02:00:00:00:00:1{number}"
-        add_member(lab.engine, member, f"n{number}", self.address)
+        self.address6 = f"2001:db8:ffff::a{number}"
+        host = f"[{cluster_address}]" if ":" in cluster_address else cluster_address or self.address
+        add_member(lab.engine, member, f"n{number}", host)
         add_pool(lab.engine, member)
         self.set("ipv4/conf/all/rp_filter", 1)  # as on AlmaLinux
         peer = f"name eth0 address {self.mac} netns {self.pid}"
         lab.outside.ip(f"link add n{number} up master switch type veth peer {peer}")
         self.ip(
             *("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"),
-            f"address add 2001:db8:ffff::a{number}/64 dev eth0",
+            f"address add {self.address6}/64 dev eth0",
             *(f"route add default via {router}" for router in (OUTSIDE, OUTSIDE6)),
         )
-        root = Path(lab.stack.enter_context(tempfile.TemporaryDirectory()))
-        self.context = ReconcilerHarness(lab.engine, root, node=member).context
+        self._root = Path(lab.stack.enter_context(tempfile.TemporaryDirectory()))
+        self.context = ReconcilerHarness(lab.engine, self._root, node=member).context
+        self.context.host.domains = self.domains = _Domains()
         self.restart_agent()
+
+    def nmcli(self, *commands):
+        for command in commands:
+            self.services.run("nmcli", *command.split())
+
+    def give_uplink_to_network_manager(self):
+        """Make eth0 the connection ``uplink``. NetworkManager then puts it into the default zone of firewalld."""
+        ipv4 = f"ipv4.method manual ipv4.addresses {self.address}/24 ipv4.gateway {OUTSIDE} ipv4.dad-timeout 0"
+        ipv6 = f"ipv6.method manual ipv6.addresses {self.address6}/64 ipv6.gateway {OUTSIDE6}"
+        self.nmcli(f"connection add type ethernet con-name uplink ifname eth0 {ipv4} {ipv6}", "connection up uplink")
 
     def restart_agent(self):
         host = self.context.host
         host.bridges, host.filter = NetlinkBridges(), NftPacketFilter()
-        host.routing, host.neighbours = KernelRouting(), HostNeighbours()
+        host.routing, host.neighbours = KernelRouting(self._root), HostNeighbours()
         kinds = (FirewallReconciler, NetworkReconciler, ArpGuardReconciler, AnnouncementReconciler)
         self.reconcilers = [kind(self.context) for kind in kinds]
 
@@ -146,9 +170,11 @@ class Guest(Namespace):
 
     def __init__(self, lab, node, vm):
         super().__init__(lab.stack)
-        self.id, self.node = vm, node
+        self.id, self.node, self.generation = vm, node, 1
         (self.nic,) = next(each for each in desired_vms(lab.engine.reader, node.context) if each.id == vm).nics
         self.address, self.address6 = self.nic.address, self.nic.address6.partition("/")[0]
+        nics = (ObservedNic(self.nic.mac, self.nic.bridge, self.nic.tap),)
+        node.domains[vm] = ObservedDomain(id=vm, name=vm, managed=True, power=PowerState.RUNNING, nics=nics)
         peer = f"name eth0 address {self.nic.mac} mtu {self.nic.mtu} netns {self.pid}"
         node.ip(f"link add {self.nic.tap} up mtu {self.nic.mtu} master {self.nic.bridge} type veth peer {peer}")
         config = json.loads(network_config((self.nic,)))["ethernets"]["eth0"]
@@ -164,14 +190,29 @@ class Guest(Namespace):
 
 
 class NetworkLab:
-    def __init__(self, stack: ExitStack, node_count=2):
+    """``cluster_addresses`` are on a second card of two nodes, eth1. Without them the cluster uses the uplinks."""
+
+    def __init__(self, stack: ExitStack, node_count=2, *, cluster_addresses=("", ""), has_services=True):
         self.stack, self.engine = stack, Engine()
         stack.callback(self.engine.close)
         self.engine.furnish()
         self.outside = Namespace(stack)
         addresses = (f"address add {text} dev switch" for text in (f"{OUTSIDE}/24", f"{OUTSIDE6}/64"))
         self.outside.ip("link add switch up address 02:00:00:00:00:01 type bridge", *addresses)
-        self.nodes = [NetworkNode(self, member, n) for n, member in enumerate((FIRST, SECOND)[:node_count], 1)]
+        self.nodes = [NetworkNode(self, (FIRST, SECOND)[n], n + 1, cluster_addresses[n]) for n in range(node_count)]
+        if all(cluster_addresses):
+            self._connect_second_cards(cluster_addresses)
+        if has_services:
+            for node in self.nodes:
+                node.services = HostServices(stack, node)
+            for node in self.nodes:
+                node.services.wait_ready()
+
+    def _connect_second_cards(self, addresses):
+        first, second = self.nodes
+        first.ip(f"link add eth1 type veth peer name eth1 netns {second.pid}")
+        for node, address in zip(self.nodes, addresses, strict=True):
+            node.ip("link set eth1 up", f"address add {address}/{64 if ':' in address else 24} dev eth1")
 
     def run(self, command):
         """Run a user's command on the first node, and then the reconcilers of all."""
@@ -187,6 +228,13 @@ class NetworkLab:
         problems = self.engine.rows("SELECT problem FROM network_problem UNION SELECT problem FROM firewall_found")
         assert not any(row["problem"] for row in problems), problems
 
+    def wait_for_next_check(self):
+        """Let the time pass after which nodes read their hosts again, and run that round."""
+        interval_ms = int(NetworkReconciler.resync_s * 1000)
+        self.engine.now_ms += interval_ms
+        self.engine.ahead_ms += interval_ms
+        self.reconcile()
+
     def create_guest(self, network, node=0, **fields):
         node = self.nodes[node]
         name = f"vm{len(self.engine.log)}"
@@ -195,16 +243,35 @@ class NetworkLab:
         self.reconcile()
         return Guest(self, node, vm)
 
-    def migrate(self, guest):
-        """Move a guest to the other node, in the order of a live migration."""
-        source, target = guest.node, next(node for node in self.nodes if node is not guest.node)
+    def delete_guest(self, guest):
+        guest.node.ip(f"link delete {guest.nic.tap}")
+        del guest.node.domains[guest.id]
+        self.engine.run(DestroyVm(vm=guest.id, force=True, purge=True))
+        gone = ReportVm(vm=guest.id, node=guest.node.id, state="gone", observed_generation=guest.generation + 1)
+        self.engine.run(gone, node=guest.node.id)
+        self.reconcile()
+
+    def begin_migration(self, guest):
+        """Let the other node get ready for a guest, and return that node."""
+        target = next(node for node in self.nodes if node is not guest.node)
         self.run(MigrateVm(vm=guest.id, target=target.id))
         self.engine.run(
-            ReportTargetReady(vm=guest.id, node=target.id, generation=1, port=49152, root="/"), node=target.id
+            ReportTargetReady(vm=guest.id, node=target.id, generation=guest.generation, port=49152, root="/"),
+            node=target.id,
         )
+        return target
+
+    def migrate(self, guest):
+        """Move a guest to the other node, in the order of a live migration."""
+        source, target = guest.node, self.begin_migration(guest)
         source.ip(f"link set {guest.nic.tap} netns {target.pid}")
+        target.domains[guest.id] = source.domains.pop(guest.id)
         target.ip(f"link set {guest.nic.tap} master {guest.nic.bridge} up", f"link show {guest.nic.tap}")
-        self.engine.run(CompleteMigration(vm=guest.id, node=source.id, generation=1), node=source.id)
-        self.engine.run(ReportVm(vm=guest.id, node=target.id, state="running", observed_generation=2), node=target.id)
-        guest.node = target
+        self.engine.run(CompleteMigration(vm=guest.id, node=source.id, generation=guest.generation), node=source.id)
+        for row in self.engine.rows("SELECT vm, node, generation FROM vm_leftover"):
+            self.engine.run(ReportLeftover(**row), node=source.id)
+        guest.node, guest.generation = target, guest.generation + 1
+        self.engine.run(
+            ReportVm(vm=guest.id, node=target.id, state="running", observed_generation=guest.generation), node=target.id
+        )
         self.reconcile()

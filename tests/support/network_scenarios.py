@@ -1,5 +1,6 @@
 """Real packets through each kind of network. They run on this machine, and in a host with Debian's kernel, which has
-VLANs and tracks connections on bridges as AlmaLinux does: ``python -m tests.support.network_scenarios NAME...``."""
+VLANs and tracks connections on bridges as AlmaLinux does: ``python -m tests.support.network_scenarios NAME...``.
+With ``--without-services`` first, the nodes have neither firewalld nor NetworkManager."""
 
 from __future__ import annotations
 
@@ -24,6 +25,23 @@ def assert_carries(sender, receiver):
     assert receiver.makefile("rb").read(5000) == b"x" * 5000
 
 
+def assert_routed_web_server(lab, guest):
+    """Connections open in both directions, over IPv4 and IPv6, as far as the preset ``web`` allows them."""
+    for outside, own in ((OUTSIDE, guest.address), (OUTSIDE6, guest.address6)):
+        assert (guest.seen_as(lab.outside, outside), lab.outside.seen_as(guest, own)) == (own, outside)
+        assert lab.outside.is_blocked(guest, own, 22)
+
+
+def add_routed_subnet(lab):
+    """The provider delivers it to the first node."""
+    for name in ("ipv4/conf/all", "ipv4/conf/switch", "ipv6/conf/switch"):
+        lab.outside.set(f"{name}/accept_redirects", 0)  # as a router
+    routes = (f"203.0.113.8/29 via {lab.nodes[0].address}", "2001:db8:2::/56 via 2001:db8:ffff::a1")
+    lab.outside.ip(*(f"route add {route}" for route in routes))
+    fields = {"cidr": "203.0.113.8/29", "gateway": "203.0.113.9", "cidr6": "2001:db8:2::/56"}
+    return lab.run(AddNetwork(name="subnet", bridge="br-subnet", kind="routed", firewall="web", **fields))
+
+
 def vlan_is_tagged_on_the_uplink_and_locked(lab):
     lab.outside.ip("link add link switch name vlan up type vlan id 4001", "address add 49.12.158.177/29 dev vlan")
     network = lab.run(
@@ -36,27 +54,26 @@ def vlan_is_tagged_on_the_uplink_and_locked(lab):
     lab.run(SetPreset(vm=guest.id, name="web"))
     assert lab.outside.seen_as(guest, guest.address) == "49.12.158.177"
     assert lab.outside.is_blocked(guest, guest.address, 22)
+    return guest
+
+
+def network_manager_leaves_the_vlan_on_its_card_alone(lab):
+    guest = vlan_is_tagged_on_the_uplink_and_locked(lab)
+    guest.node.give_uplink_to_network_manager()
+    assert guest.seen_as(lab.outside, OUTSIDE) == guest.address
 
 
 def routed_addresses_follow_their_vm_and_show_only_the_macs_of_nodes(lab):
-    first, second = lab.nodes
-    lab.outside.ip(f"route add 203.0.113.8/29 via {first.address}", "route add 2001:db8:2::/56 via 2001:db8:ffff::a1")
-    fields = {"cidr": "203.0.113.8/29", "gateway": "203.0.113.9", "cidr6": "2001:db8:2::/56"}
-    subnet = lab.run(AddNetwork(name="subnet", bridge="br-subnet", kind="routed", firewall="web", **fields))
+    subnet = add_routed_subnet(lab)
     single = lab.run(AddNetwork(name="single", bridge="br-single", cidr="198.51.100.77/32", cidr6="2001:db8:ffff::/64"))
     near, far, alone = lab.create_guest(subnet), lab.create_guest(subnet, 1), lab.create_guest(single, firewall="web")
     assert (near.address6, far.address6, alone.address6) == ("2001:db8:2:1::1", "2001:db8:2:2::1", "2001:db8:ffff::10")
     for guest in (near, far, alone):
-        assert (guest.seen_as(lab.outside, OUTSIDE), lab.outside.seen_as(guest, guest.address)) == (
-            guest.address,
-            OUTSIDE,
-        )
-        assert guest.seen_as(lab.outside, OUTSIDE6) == guest.address6
-        assert lab.outside.is_blocked(guest, guest.address, 22)
+        assert_routed_web_server(lab, guest)
     assert near.seen_as(far, far.address) == near.address
     client, server = alone.connect(lab.outside, OUTSIDE, 81)
     lab.migrate(alone)
-    assert second.mac in lab.outside.ip(f"neighbour show {alone.address}")
+    assert lab.nodes[1].mac in lab.outside.ip(f"neighbour show {alone.address}")
     assert_carries(server, client)
     assert "52:54:00" not in lab.outside.run("bridge", "fdb")
 
@@ -160,7 +177,8 @@ SCENARIOS = {
 }
 
 if __name__ == "__main__":
-    for scenario in map(globals().get, sys.argv[1:]):
+    has_services = sys.argv[1] != "--without-services"
+    for scenario in map(globals().get, sys.argv[1 if has_services else 2 :]):
         with ExitStack() as stack:
-            scenario(NetworkLab(stack, SCENARIOS.get(scenario, 1)))
+            scenario(NetworkLab(stack, SCENARIOS.get(scenario, 1), has_services=has_services))
         print(scenario.__name__)

@@ -88,7 +88,8 @@ class FirewallReconciler:
             )
         self._is_written = True
         self._context.log.info("firewall.applied", interfaces=len(desired.filters), refused=len(problems))
-        self._context.trigger("vm")
+        for feature in ("vm", "network"):  # both wait for filters
+            self._context.trigger(feature)
         return problems
 
     async def _report(self, reports: tuple[FirewallReport, ...]) -> None:

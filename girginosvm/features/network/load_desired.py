@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.host_port import is_host_port, parse_host_port
-from girginosvm.core.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec
+from girginosvm.core.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec, TapSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership import service as membership
 from girginosvm.features.network import service
@@ -18,12 +18,14 @@ from girginosvm.state.sqlite import Row
 
 class DesiredNetworks(msgspec.Struct, frozen=True):
     """``networks`` has the network of each bridge. ``reported_problems`` has the problems that this node has reported,
-    by network; None below the feature level that has these reports."""
+    by network; None below the feature level that has these reports. ``taps`` are those of this node's VMs, without
+    VMs that are still moving here."""
 
     bridges: tuple[BridgeSpec, ...]
     routing: RoutingSpec
     networks: dict[str, str]
     reported_problems: dict[str, str] | None
+    taps: tuple[TapSpec, ...]
 
 
 def expected_interfaces(reader: Reader, node: str) -> list[Row]:
@@ -52,7 +54,11 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
     ]
     forwarded = tuple(row["bridge"] for row in rows if row["kind"] != "bridge")
     routing = msgspec.structs.replace(empty_routing(reader, context), networks=tuple(specs), forwarded=forwarded)
-    return DesiredNetworks(tuple(map(bridge_spec, rows)), routing, {row["bridge"]: row["id"] for row in rows}, reported)
+    nics = service.interfaces(reader, "vm.node = ?", context.node)
+    taps = tuple(TapSpec(nic["tap"], nic["mac"], nic["bridge"], nic["mtu"]) for nic in nics)
+    return DesiredNetworks(
+        tuple(map(bridge_spec, rows)), routing, {row["bridge"]: row["id"] for row in rows}, reported, taps
+    )
 
 
 def empty_routing(reader: Reader, context: NodeContext) -> RoutingSpec:

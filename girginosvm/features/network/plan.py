@@ -1,10 +1,11 @@
-"""Decides which bridges a node has to change. Pure."""
+"""Decides which bridges and taps a node has to change. Pure."""
 
 from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.network_types import BridgeSpec, HostNetworkUsage, ObservedBridge
+from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.network_types import BridgeSpec, HostNetworkUsage, InterfaceFilter, ObservedBridge, TapSpec
 from girginosvm.core.networks import bridge_conflict
 from girginosvm.core.selftest_names import SELFTEST_BRIDGE
 
@@ -79,3 +80,22 @@ def _difference(spec: BridgeSpec, bridge: ObservedBridge | None) -> str:
     if bridge.managed and bridge.mtu != spec.mtu:  # bridges of the host keep their own MTU
         return f"its MTU is {bridge.mtu} instead of {spec.mtu}"
     return ""
+
+
+def connectable_taps(
+    taps: tuple[TapSpec, ...], domains: tuple[ObservedDomain, ...], filters: tuple[InterfaceFilter, ...]
+) -> tuple[TapSpec, ...]:
+    """The taps that may be connected: their filter is in force, and a running VM has them in that bridge.
+
+    While libvirt starts a VM or adds an interface, the tap is in no bridge for a moment, and libvirt would fail if it
+    found it in one. Such a VM does not run yet, or does not have the interface yet."""
+    filtered = {(spec.tap, spec.mac) for spec in filters}
+    running = {
+        (nic.tap, nic.mac, nic.bridge)
+        for domain in domains
+        if domain.power is PowerState.RUNNING
+        for nic in domain.nics
+    }
+    return tuple(
+        spec for spec in taps if (spec.tap, spec.mac) in filtered and (spec.tap, spec.mac, spec.bridge) in running
+    )

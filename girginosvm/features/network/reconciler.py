@@ -1,4 +1,4 @@
-"""Brings the bridges, routes and tunnels of this node to their desired state."""
+"""Brings the bridges, routes, tunnels and taps of this node to their desired state."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host_types import PowerState
+from girginosvm.core.network_types import ObservedBridge, TapSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network import plan as plans
 from girginosvm.features.network.commands import ReportNetwork
@@ -19,10 +20,13 @@ from girginosvm.features.work_queue import WorkQueue
 # How often the host's own networks are checked for conflicts while no bridge has to be created. A host may have very
 # many routes.
 _CONFLICT_CHECK_MS: Final = 300_000
+# How long a bridge of the host may be missing before we create one. NetworkManager deletes a bridge while its
+# connection is down, and would find ours in its place.
+_HOST_BRIDGE_WAIT_MS: Final = 300_000
 
 
 class NetworkReconciler:
-    """The host is read when the desired state has changed, and otherwise every 15 s."""
+    """The host is read when the desired state or one of its devices has changed, and otherwise every 15 s."""
 
     name = "network"
     watched_tables = ("network", "vm", "vm_nic", "member", "vm_migration", "replica")
@@ -35,19 +39,53 @@ class NetworkReconciler:
         self._next_conflict_check_ms = 0
         self._reached: DesiredNetworks | None = None
         self._next_check_ms = 0
+        self._has_host_changed = False
+        self._host_bridges: dict[str, int] = {}  # when each was last seen
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. A network that fails does not stop the others."""
+        queue.keep_running("events", self._follow_events)
         desired: DesiredNetworks = await self._context.read(partial(load_networks, context=self._context))
         was_repaired, now_ms = await self._protect_management(), self._context.clock.monotonic_ms()
-        if desired == self._reached and not was_repaired and now_ms < self._next_check_ms:
+        if desired == self._reached and not (was_repaired or self._has_host_changed) and now_ms < self._next_check_ms:
             return (self._next_check_ms - now_ms) / 1000
+        self._reached, self._has_host_changed = None, False
         problems = await self._ensure_bridges(desired)
         networks = tuple(network for network in desired.routing.networks if network.bridge not in problems)
         problems |= await self._context.host.routing.apply(msgspec.structs.replace(desired.routing, networks=networks))
+        are_taps_right = await self._repair_taps(desired.taps)
         await self._report_problems(desired, problems)
-        self._reached, self._next_check_ms = None if problems else desired, now_ms + int(self.resync_s * 1000)
+        self._reached = desired if are_taps_right and not problems else None
+        self._next_check_ms = now_ms + int(self.resync_s * 1000)
         return None
+
+    async def _follow_events(self) -> None:
+        async for _ in self._context.host.routing.events():
+            self._has_host_changed = True
+            self._context.trigger("network")
+
+    async def _repair_taps(self, taps: tuple[TapSpec, ...]) -> bool:
+        """Undo what other programs have done to the taps of running VMs. Returns whether all are right now.
+
+        The lease of a protected VM is enforced by the name of its tap, so a tap without a lease stays cut off."""
+        host, log = self._context.host, self._context.log
+        faults = await host.routing.tap_faults(taps)
+        if not faults:
+            return True
+        try:
+            domains = await host.domains.observe()
+        except HostError as error:
+            log.warning("network.tap-failed", taps=len(faults), detail=error.detail)
+            return False
+        faulty = tuple(spec for spec in taps if spec.tap in faults)
+        allowed = plans.connectable_taps(faulty, domains, await host.filter.observe())
+        errors = await host.routing.repair_taps(allowed) if allowed else {}
+        for spec in allowed:
+            if spec.tap in errors:
+                log.warning("network.tap-failed", tap=spec.tap, reason=faults[spec.tap], detail=errors[spec.tap])
+            else:
+                log.warning("network.tap-repaired", tap=spec.tap, bridge=spec.bridge, reason=faults[spec.tap])
+        return allowed == faulty and not errors
 
     async def _ensure_bridges(self, desired: DesiredNetworks) -> dict[str, str]:
         """Returns the problem of each bridge that the host cannot have."""
@@ -58,7 +96,7 @@ class NetworkReconciler:
         if creates_bridge or self._context.clock.monotonic_ms() >= self._next_conflict_check_ms:
             self._conflicts = plans.find_conflicts(desired.bridges, observed, await bridges.uses())
             self._next_conflict_check_ms = self._context.clock.monotonic_ms() + _CONFLICT_CHECK_MS
-        problems = dict(self._conflicts)
+        problems = self._conflicts | self._missing_host_bridges(desired, observed)
         for step in steps:
             name = step.spec.name if isinstance(step, plans.EnsureBridge) else step.name
             if isinstance(step, plans.EnsureBridge) and name in problems:
@@ -72,6 +110,20 @@ class NetworkReconciler:
         if steps:
             self._context.trigger("vm")
         return problems
+
+    def _missing_host_bridges(self, desired: DesiredNetworks, observed: tuple[ObservedBridge, ...]) -> dict[str, str]:
+        """Returns the problem of each bridge of the host that has just disappeared from under its network."""
+        now_ms, present = self._context.clock.monotonic_ms(), {bridge.name for bridge in observed}
+        seen = self._host_bridges | {bridge.name: now_ms for bridge in observed if not bridge.managed}
+        self._host_bridges = {
+            name: at_ms
+            for name, at_ms in seen.items()
+            if name in desired.networks and now_ms < at_ms + _HOST_BRIDGE_WAIT_MS
+        }
+        return {
+            name: f"bridge {name} of the host has disappeared; start it again with the host's network configuration"
+            for name in self._host_bridges.keys() - present
+        }
 
     async def _report_problems(self, desired: DesiredNetworks, problems: dict[str, str]) -> None:
         """Report the problems that have changed."""

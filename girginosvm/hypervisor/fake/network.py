@@ -15,6 +15,7 @@ from girginosvm.core.network_types import (
     PinViolation,
     RouterAdvertisement,
     RoutingSpec,
+    TapSpec,
 )
 from girginosvm.hypervisor.fake.state import FakeHostState
 
@@ -61,7 +62,8 @@ class FakeFilter:
 
 
 class FakeRouting:
-    """The section ``routing`` has the networks. The only uplink is eth0."""
+    """The section ``routing`` has the networks. The only uplink is eth0. Tests can write faults by tap into the
+    section ``taps``."""
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
@@ -75,6 +77,22 @@ class FakeRouting:
             with self._state.edit("routing") as section:
                 section.update(msgspec.to_builtins(spec))
         return self._problems(spec)
+
+    async def tap_faults(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
+        await self._state.apply_faults("routing.tap_faults")
+        faults = self._state.section("taps")
+        return {spec.tap: faults[spec.tap] for spec in specs if spec.tap in faults}
+
+    async def repair_taps(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
+        await self._state.apply_faults("routing.repair_taps")
+        with self._state.edit("taps") as faults:
+            for spec in specs:
+                faults.pop(spec.tap, None)
+        return {}
+
+    async def events(self) -> AsyncIterator[None]:
+        await asyncio.Event().wait()
+        yield
 
     def _problems(self, spec: RoutingSpec) -> dict[str, str]:
         bridges = [network.bridge for network in spec.networks if network.vlan or network.kind == "routed"]

@@ -58,7 +58,7 @@ class LibvirtHost:
         self.seeds: CloudInitSeeds = with_failpoints(CloudInitIso(), "seeds")
         self.bridges: Bridges = with_failpoints(NetlinkBridges(), "bridges")
         self.filter: PacketFilter = with_failpoints(NftPacketFilter(), "filter")
-        self.routing: Routing = with_failpoints(KernelRouting(), "routing")
+        self.routing: Routing = with_failpoints(KernelRouting(runtime_dir), "routing")
         self.neighbours: Neighbours = with_failpoints(HostNeighbours(), "neighbours")
         self.facts: Facts = with_failpoints(LibvirtFacts(self._observer, runtime_dir, node_name=node_name), "facts")
         self.consoles: Consoles = with_failpoints(LibvirtConsoles(self._connection), "consoles")

@@ -37,6 +37,8 @@ class NetlinkBridges:
     def __init__(self) -> None:
         # Name and index of bridges whose MAC address we have set. Netlink does not show whether it is set.
         self._fixed_mac: set[tuple[str, int]] = set()
+        # A bridge that was deleted gets its MAC address again, since running guests have it as that of their gateway.
+        self._macs: dict[str, str] = {}
 
     async def observe(self) -> tuple[ObservedBridge, ...]:
         """Return all bridges, ordered by name."""
@@ -75,6 +77,8 @@ class NetlinkBridges:
             await run_checked("nft", "-f", "-", stdin=nat_rules(spec).encode())
         index = await asyncio.to_thread(_netlink, lambda link: _ensure(link, spec))
         if spec.nat:
+            former = self._macs.get(spec.name, "")
+            self._macs[spec.name] = await asyncio.to_thread(_netlink, lambda link: _fix_mac(link, index, former))
             self._fixed_mac.add((spec.name, index))
         if bridge is not None and not bridge.managed and bridge.learns_unfiltered and not bridge.changed:
             await asyncio.to_thread(_netlink, lambda link: _mark_changed(link, index))
@@ -227,16 +231,17 @@ def _ensure(link: Any, spec: BridgeSpec) -> int:
     if bridge.managed and bridge.mtu != spec.mtu:
         link.link("set", index=index, mtu=spec.mtu)
     if spec.nat:
-        _fix_mac(link, index)
         _set_gateway(link, index, bridge, spec)
     return index
 
 
-def _fix_mac(link: Any, index: int) -> None:
-    """Set the MAC address that the bridge has now. Without that it is the lowest of its ports and changes when VMs
-    start or stop, and guests would send to the old one until their ARP entry expires."""
+def _fix_mac(link: Any, index: int, mac: str) -> str:
+    """Set and return the MAC address, by default the present one. Without that it is the lowest of the bridge's ports
+    and changes when VMs start or stop, and guests would send to the old one until their ARP entry expires."""
     (interface,) = link.get_links(index)
-    link.link("set", index=index, address=interface.get_attr("IFLA_ADDRESS"))
+    mac = mac or str(interface.get_attr("IFLA_ADDRESS"))
+    link.link("set", index=index, address=mac)
+    return mac
 
 
 def _set_gateway(link: Any, index: int, bridge: ObservedBridge, spec: BridgeSpec) -> None:

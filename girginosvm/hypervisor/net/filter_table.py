@@ -34,6 +34,8 @@ _CHAINS: Final = anti_spoofing.SHARED_CHAINS | {
     "from_vms": [hook("prerouting", 100), "iifname vmap @firewalls_out"],
     "to_vms": [hook("postrouting", -200), "oifname vmap @firewalls_in"],
 }
+# A tap that was taken out of its bridge is an interface of the host, and the filters of bridges do not see its frames.
+_OUTSIDE_BRIDGE: Final = (hook("prerouting", -450), 'iifname "gvm*" meta iifkind != "bridge" drop')
 # For packets to the host itself. Only new connections: the host's own ones use such ports too.
 _HOST_INPUT: Final = (
     hook("input", -10),
@@ -53,7 +55,9 @@ class FilterTable(msgspec.Struct):
 def build(filters: Iterable[InterfaceFilter], firewalls: Iterable[FirewallSpec], tracking: Tracking) -> FilterTable:
     """Return the chains of these filters, with the shared ones. ``firewalls`` are those of all taps."""
     shared, inet = firewall_rules.shared_chains(firewalls, tracking)
-    table = FilterTable(_CHAINS | shared, inet=chain("input", _HOST_INPUT) + inet)
+    table = FilterTable(
+        _CHAINS | shared, inet=chain("loose_taps", _OUTSIDE_BRIDGE) + chain("input", _HOST_INPUT) + inet
+    )
     for spec in filters:
         chains = {("taps", f"tap_{spec.tap}"): anti_spoofing.rules_of(spec)}
         if spec.firewall is not None:

@@ -1,32 +1,95 @@
-"""Lets firewalld forward the packets of VMs, which it rejects by default. The package has the zone and its policies."""
+"""Lets firewalld forward the packets of VMs, which it rejects by default. The package has the zone and the policies.
+
+It is asked over D-Bus (firewalld.dbus(5)), which is fast enough for each round, unlike firewall-cmd.
+"""
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Collection
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from girginosvm.hypervisor.process import run
 
-ZONE: Final = "--zone=girginosvm"
+ZONE: Final = "girginosvm"
+RELAY_POLICY: Final = "girginosvm-relay"
+_DEFAULT_ZONE: Final = ""
 _RUNTIME_DIRECTORY: Final = Path("/run/firewalld")
+_SERVICE: Final = "org.fedoraproject.FirewallD1"
+_RUNTIME: Final = "/org/fedoraproject/FirewallD1"
+_PERMANENT: Final = f"{_RUNTIME}/config"
 
 
-class FirewalldZone:
-    """A bridge that the administrator has put into another zone stays there."""
+class _CallError(Exception):
+    """firewalld is stopped or reloading, or it lacks the files of the package."""
 
-    def __init__(self) -> None:
-        self._bridges: tuple[str, ...] = ()
 
-    async def ensure(self, bridges: tuple[str, ...]) -> None:
-        """Let the zone have these bridges, also after a restart of firewalld. Does nothing where that has not run."""
-        if bridges == self._bridges or not _RUNTIME_DIRECTORY.exists():
-            return
-        for command in (("firewall-cmd", ZONE), ("firewall-cmd", "--permanent", ZONE)):
-            listing = await run(*command, "--list-interfaces")
-            if listing.code:  # it is stopped, or this is not the installed package
-                break
-            present = set(listing.out.split())
-            for verb, names in (("remove", present - set(bridges)), ("add", set(bridges) - present)):
-                if names:
-                    await run(*command, *(f"--{verb}-interface={name}" for name in sorted(names)))
-        self._bridges = bridges
+async def allow_forwarding(bridges: Collection[str], routed: Collection[str], uplink: str) -> None:
+    """Let the zone have these bridges, and the policy relay packets for the ``routed`` prefixes from the uplink.
+
+    A bridge that the administrator has put into another zone stays there. Does nothing where firewalld does not run.
+    """
+    if not _RUNTIME_DIRECTORY.exists():
+        return
+    with contextlib.suppress(_CallError):  # the next round tries again
+        await _ensure_permanent_zone(set(bridges))
+        await _ensure_runtime_zone(set(bridges))
+        await _ensure_policy({_accept_rule(prefix) for prefix in routed})
+        # No policy applies between two devices without a zone. NetworkManager gives one to each card that it manages.
+        if routed and uplink:
+            await _bind(uplink, _DEFAULT_ZONE)
+
+
+async def _ensure_permanent_zone(bridges: set[str]) -> None:
+    zone = await _call(_PERMANENT, "config.getZoneByName", "s", ZONE)
+    present = set(await _call(zone, "config.zone.getInterfaces"))
+    for name in sorted(present - bridges):
+        await _call(zone, "config.zone.removeInterface", "s", name)
+    for name in sorted(bridges - present):
+        if not await _call(_PERMANENT, "config.getZoneOfInterface", "s", name):
+            await _call(zone, "config.zone.addInterface", "s", name)
+
+
+async def _ensure_runtime_zone(bridges: set[str]) -> None:
+    present = set(await _call(_RUNTIME, "zone.getInterfaces", "s", ZONE))
+    for name in sorted(present - bridges):
+        await _call(_RUNTIME, "zone.removeInterface", "ss", ZONE, name)
+    for name in sorted(bridges - present):
+        await _bind(name, ZONE)
+
+
+async def _bind(device: str, zone: str) -> None:
+    if not await _call(_RUNTIME, "zone.getZoneOfInterface", "s", device):
+        await _call(_RUNTIME, "zone.addInterface", "ss", zone, device)
+
+
+async def _ensure_policy(rules: set[str]) -> None:
+    policy = await _call(_PERMANENT, "config.getPolicyByName", "s", RELAY_POLICY)
+    settings = ("1", "rich_rules", "as", str(len(rules)), *sorted(rules))
+    if _rich_rules(await _call(policy, "config.policy.getSettings")) != rules:
+        await _call(policy, "config.policy.update", "a{sv}", *settings)
+    if _rich_rules(await _call(_RUNTIME, "policy.getPolicySettings", "s", RELAY_POLICY)) != rules:
+        await _call(_RUNTIME, "policy.setPolicySettings", "sa{sv}", RELAY_POLICY, *settings)
+
+
+def _accept_rule(prefix: str) -> str:
+    """Return a rich rule, spelled as firewalld lists it."""
+    return f'rule family="ipv{6 if ":" in prefix else 4}" destination address="{prefix}" accept'
+
+
+def _rich_rules(settings: dict[str, Any]) -> set[str]:
+    return set(settings.get("rich_rules", {}).get("data", ()))
+
+
+async def _call(path: str, method: str, *arguments: str) -> Any:
+    """Call a method of firewalld, and return its result. ``arguments`` begin with their signature (busctl(1))."""
+    interface, _, name = f"{_SERVICE}.{method}".rpartition(".")
+    result = await run(
+        "busctl", "--auto-start=no", "--json=short", "call", "--", _SERVICE, path, interface, name, *arguments
+    )
+    if result.code:
+        raise _CallError(result.err)
+    return msgspec.json.decode(result.out)["data"][0] if result.out.strip() else None

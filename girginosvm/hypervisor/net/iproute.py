@@ -3,8 +3,11 @@ than netlink messages that Python builds."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
-from collections.abc import Sequence
+import socket
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,6 +17,8 @@ from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.process import run, run_checked
 
 _LISTING_BYTES: Final = 64 << 20
+_LINK_AND_ADDRESS_GROUPS: Final = 0x11  # linux/rtnetlink.h: RTMGRP_LINK, RTMGRP_IPV4_IFADDR
+_SETTLE_S: Final = 1.0
 Listing = list[dict[str, Any]]
 
 
@@ -24,10 +29,12 @@ async def show(*words: str, program: str = "ip") -> Listing:
 
 
 async def run_batch(commands: Sequence[str], program: str = "ip") -> dict[str, str]:
-    """Run all commands, also after one has failed. Returns the errors by command."""
+    """Run all commands, also after one has failed. ``program`` may have options. Returns the errors by command."""
     if not commands:
         return {}
-    result = await run(program, "-force", "-batch", "-", stdin="".join(f"{line}\n" for line in commands).encode())
+    result = await run(
+        *program.split(), "-force", "-batch", "-", stdin="".join(f"{line}\n" for line in commands).encode()
+    )
     *failures, rest = re.split(r"Command failed -:(\d+)\n", result.err)
     if result.code and not failures:
         raise HostError("netlink", f"the kernel reported a network error: {rest.strip()[:300]}")
@@ -40,6 +47,29 @@ async def find_uplink(setting: str) -> str:
         for route in await show(family, "route", "show", "default"):
             return str(route.get("nexthops", [route])[0].get("dev", ""))
     return setting
+
+
+async def link_changes() -> AsyncIterator[None]:
+    """Yield a second after a device or an address has changed, when the program that did it is likely to be done."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE) as monitor:
+        monitor.bind((0, _LINK_AND_ADDRESS_GROUPS))
+        yield  # for the changes before it listened
+        while True:
+            with contextlib.suppress(OSError):  # reports were lost
+                await asyncio.get_running_loop().sock_recv(monitor, 1)
+            await asyncio.sleep(_SETTLE_S)
+            with contextlib.suppress(OSError):  # none is left
+                while monitor.recv(1):
+                    pass
+            yield
+
+
+def get_parameter(name: str) -> int | None:
+    """Return a parameter below /proc/sys/net, or None if the kernel does not have it."""
+    try:
+        return int(Path("/proc/sys/net", name).read_bytes())
+    except OSError:
+        return None
 
 
 def set_parameter(name: str, value: int, *, only_from: int | None = None) -> None:

@@ -8,6 +8,8 @@ ESTABLISHED: Final = 0x02000000  # it belongs to a known connection
 BRIDGED: Final = 0x01000000  # it is not addressed to the host
 VPC: Final = 0x08000000  # it is routed from or to the VPC whose number is in the lower 16 bits
 VPC_MASK: Final = VPC | 0xFFFF
+RELAY_MASK: Final = 0xF0000000
+RELAY: Final = range(1 << 28, 1 << 32, 1 << 28)  # another node has relayed it; one value for each device
 
 # The protocol of our routes, rules and neighbours, and the metric of our addresses.
 PROTOCOL: Final = 196

@@ -32,7 +32,7 @@ class HostNeighbours:
     async def announce(self, specs: tuple[Announcement, ...], uplink: str) -> None:
         """See ``Neighbours``."""
         present = {name for _, name in socket.if_nameindex()}
-        running = [spec for spec in specs if spec.tap in present]
+        running = [spec for spec in specs if spec.tap in present and spec.bridge in present]
         # The bridge itself does not learn from frames that the host sends.
         await run_batch([f"fdb replace {spec.mac} dev {spec.tap} master dynamic" for spec in running], "bridge")
         uplink = await find_uplink(uplink) if any(spec.is_routed for spec in running) else ""

@@ -3,28 +3,31 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import NetworkSpec, RoutingSpec
-from girginosvm.hypervisor.net import marks
+from girginosvm.core.network_types import NetworkSpec, RoutingSpec, TapSpec
+from girginosvm.hypervisor.net import firewalld, marks, relay, taps
 from girginosvm.hypervisor.net import routing_entries as entries
-from girginosvm.hypervisor.net.firewalld import FirewalldZone
-from girginosvm.hypervisor.net.iproute import find_uplink, run_batch, set_parameter, show
+from girginosvm.hypervisor.net.borrowed_parameters import BorrowedParameters
+from girginosvm.hypervisor.net.iproute import find_uplink, link_changes, run_batch, set_parameter, show
 from girginosvm.hypervisor.net.nftables import Tables
 from girginosvm.hypervisor.net.routing_entries import Entry
 from girginosvm.hypervisor.net.routing_links import Links, device_name, link_commands
 
 _PROTOCOL: Final = str(marks.PROTOCOL)
+_STRICT: Final = 1  # values of rp_filter
+_LOOSE: Final = 2
 
 
 class KernelRouting:
-    """The interface ``Routing``."""
+    """The interface ``Routing``. ``runtime_dir`` is empty after a boot."""
 
-    def __init__(self) -> None:
+    def __init__(self, runtime_dir: Path) -> None:
         self._tables = Tables("girginosvm_routing")
-        self._firewalld = FirewalldZone()
+        self._parameters = BorrowedParameters(runtime_dir / "network-parameters.json")
         self._is_unused = False
 
     async def problem(self, spec: RoutingSpec) -> str:
@@ -39,32 +42,73 @@ class KernelRouting:
 
     async def apply(self, spec: RoutingSpec) -> dict[str, str]:
         """See ``Routing``. The filter comes first, because a VXLAN device opens a port."""
-        await self._firewalld.ensure(spec.forwarded)
+        routed = [network for network in spec.networks if network.kind == "routed"]
+        relayed = [cidr for network in routed for cidr in network.cidrs] if spec.nodes else []
+        uplink = await find_uplink(spec.uplink) if spec.networks else ""
+        await firewalld.allow_forwarding(spec.forwarded, relayed, uplink)
         if self._is_unused and not spec.networks:
-            return {}
+            return self._borrow_parameters(spec, [])
         self._is_unused = False
-        await self._tables.ensure(entries.nftables_definitions(spec))
-        uplink, links = await find_uplink(spec.uplink), await _links()
-        problems = await _ensure_links(spec, links, uplink)
         next_hops = await _next_hops(spec)
+        devices = relay.cluster_devices(uplink, next_hops)
+        definitions = entries.nftables_definitions(spec)
+        await self._tables.ensure(definitions | {"inet": definitions["inet"] + relay.chains(spec, uplink, devices)})
+        links = await _links()
+        problems = await _ensure_links(spec, links, uplink)
         desired = {
             entry: network.bridge
             for network in spec.networks
             if network.bridge not in problems
             for entry in entries.entries_of(network, uplink, next_hops)
         }
-        observed = await _observe_entries(links)
-        for program in ("ip", "bridge"):
-            commands = {f"{entry.kind} delete {entry.arguments}": "" for entry in observed - desired.keys()}
-            commands |= {_add(entry): bridge for entry, bridge in desired.items() if entry not in observed}
-            own = {
-                command: bridge
-                for command, bridge in commands.items()
-                if command.startswith("fdb") == (program != "ip")
-            }
-            problems = await _run(own, program) | problems
+        if routed:
+            desired |= dict.fromkeys(relay.entries(spec, devices), routed[0].bridge)
+        problems = self._borrow_parameters(spec, devices) | await _ensure_entries(desired, links) | problems
         self._is_unused = not spec.networks
         return problems
+
+    async def tap_faults(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
+        """See ``Routing``."""
+        links = await _links() if specs else {}
+        return {spec.tap: fault for spec in specs if (fault := taps.fault_of(spec, links))}
+
+    async def repair_taps(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
+        """See ``Routing``."""
+        links = await _links()
+        return await _run({command: spec.tap for spec in specs for command in taps.repair_commands(spec, links)})
+
+    def events(self) -> AsyncIterator[None]:
+        """See ``Routing``."""
+        return link_changes()
+
+    def _borrow_parameters(self, spec: RoutingSpec, cluster_devices: list[str]) -> dict[str, str]:
+        """Relax the checks of the host that drop packets of VMs in a cluster. Returns the problems by bridge."""
+        # A VM that comes back continues connections of which this host has missed a part.
+        desired = {"netfilter/nf_conntrack_tcp_be_liberal": 1} if spec.nodes else {}
+        for device in cluster_devices if "." in spec.address else ():
+            names = (f"ipv4/conf/{device}/rp_filter", "ipv4/conf/all/rp_filter")
+            if max(self._parameters.host_value(name) or 0 for name in names) == _STRICT:  # the larger one applies
+                desired[names[0]] = _LOOSE
+        try:
+            self._parameters.ensure(desired)
+        except HostError as error:
+            return {network.bridge: error.detail for network in spec.networks if network.kind == "routed"}
+        return {}
+
+
+async def _ensure_entries(desired: dict[Entry, str], links: Links) -> dict[str, str]:
+    """Let the kernel have exactly these entries, each for a bridge. Returns the first error of each bridge."""
+    observed = await _observe_entries(links)
+    batches: dict[str, dict[str, str]] = {"ip": {}, "ip -6": {}, "bridge": {}}
+    for entry in observed - desired.keys():
+        batches[entry.program][f"{entry.kind} delete {entry.arguments}"] = ""
+    for entry, bridge in desired.items():
+        if entry not in observed:
+            batches[entry.program][_add(entry)] = bridge
+    problems: dict[str, str] = {}
+    for program, commands in batches.items():
+        problems = await _run(commands, program) | problems
+    return problems
 
 
 def _add(entry: Entry) -> str:
@@ -73,7 +117,7 @@ def _add(entry: Entry) -> str:
 
 
 async def _run(commands: dict[str, str], program: str = "ip") -> dict[str, str]:
-    """Run commands, each for a bridge or for none. Returns the first error of each bridge."""
+    """Run commands, each for a device or for none. Returns the first error of each device."""
     errors = await run_batch(list(commands), program)
     return {commands[line]: f"{program} {line}: {error}" for line, error in reversed(errors.items()) if commands[line]}
 
@@ -144,7 +188,7 @@ async def _observe_entries(links: Links) -> set[Entry]:
     for row in await show("route", "show", "table", "all", "proto", _PROTOCOL):
         if row.get("metric") == marks.PROTOCOL:
             target, kind, table = (
-                str(ipaddress.ip_network(row["dst"])),
+                str(ipaddress.ip_network(row["dst"].replace("default", "::/0"))),
                 row.get("type", "unicast"),
                 row.get("table", "main"),
             )
@@ -154,7 +198,9 @@ async def _observe_entries(links: Links) -> set[Entry]:
     for row in (*await show("neighbour", "show", "nud", "permanent"), *await show("neighbour", "show", "proxy")):
         if row.get("protocol") == _PROTOCOL:
             found.add(entries.neighbour(row["dst"], row["dev"], row.get("lladdr", "")))
-    found |= {entries.rule(row["table"]) for row in await show("rule") if row.get("protocol") == _PROTOCOL}
+    for version in (4, 6) if Path("/proc/sys/net/ipv6").exists() else (4,):
+        rows = await show(f"-{version}", "rule")
+        found |= {entries.rule(row["table"], version=version) for row in rows if row.get("protocol") == _PROTOCOL}
     if any(name.startswith(marks.VXLAN_PREFIX) for name in links):
         for row in await show("fdb", "show", program="bridge"):
             if "dst" in row and row["ifname"].startswith(marks.VXLAN_PREFIX):

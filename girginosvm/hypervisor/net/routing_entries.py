@@ -20,6 +20,7 @@ class Entry(NamedTuple):
 
     kind: str
     arguments: str
+    program: str = "ip"
 
 
 def route(target: str, *, kind: str = "unicast", via: str = "", device: str = "", table: str = "main") -> Entry:
@@ -40,16 +41,17 @@ def neighbour(target: str, device: str, mac: str = "") -> Entry:
     return Entry("neighbour", f"{what} dev {device} protocol {marks.PROTOCOL}")
 
 
-def rule(table: str) -> Entry:
-    """The rule that selects the table of a VPC, whose number is also its mark."""
+def rule(table: str, *, version: int = 4) -> Entry:
+    """The rule that selects a table whose number is also its mark: for IPv4 that of a VPC, for IPv6 that of a relay."""
+    mask, program = (marks.VPC_MASK, "ip") if version == 4 else (marks.RELAY_MASK, "ip -6")
     return Entry(
-        "rule", f"pref {marks.PROTOCOL} fwmark {table}/{marks.VPC_MASK} table {table} protocol {marks.PROTOCOL}"
+        "rule", f"pref {marks.PROTOCOL} fwmark {table}/{mask} table {table} protocol {marks.PROTOCOL}", program
     )
 
 
 def tunnel(mac: str, device: str, node: str) -> Entry:
     """The node to which frames for a MAC address are sent."""
-    return Entry("fdb", f"{mac} dev {device} dst {node} self")
+    return Entry("fdb", f"{mac} dev {device} dst {node} self", "bridge")
 
 
 def entries_of(network: NetworkSpec, uplink: str, next_hops: Mapping[str, tuple[str, str]]) -> Iterator[Entry]:

@@ -1,5 +1,6 @@
 <?xml version="1.0" encoding="utf-8"?>
-<policy target="ACCEPT">
+<!-- Each policy has a priority of its own: firewalld 2.3 loses the order of its rules when two are equal. -->
+<policy priority="-3" target="ACCEPT">
   <description>Packets from VMs are left to the filters of girginosvm.</description>
   <ingress-zone name="girginosvm"/>
   <egress-zone name="ANY"/>

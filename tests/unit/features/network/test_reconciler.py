@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +16,9 @@ from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms
-from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import FACTS, NODE, Engine
-from tests.support.feature_reconciler import ReconcilerHarness
+from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import create_vm
 
 OTHER = "22222222-2222-4222-8222-222222222222"
@@ -46,7 +44,7 @@ class Host:
 
     async def round(self) -> None:
         """What a change or time begins."""
-        await self._reconciler.reconcile(WorkQueue(asyncio.TaskGroup(), lambda: None, self.room.context.log))
+        await run_round(self._reconciler)
 
     def closed(self) -> dict[str, Any]:
         """What guests may not reach."""
@@ -155,3 +153,18 @@ async def test_older_feature_level_has_networks_without_reports(tmp_path: Path) 
     assert problem(host, "wrong") == ""
     assert sorted(host.state.section("bridges")) == ["br-nat"]
     engine.close()
+
+
+async def test_bridge_of_the_host_that_disappears_is_replaced_only_after_five_minutes(host: Host) -> None:
+    with host.state.edit("bridges") as bridges:
+        bridges["br0"] = {"name": "br0", "up": True}
+    host.engine.run(AddNetwork(name="lan", bridge="br0"))
+    await host.round()
+    with host.state.edit("bridges") as bridges:
+        del bridges["br0"]
+    for wait_ms, exists in ((15_000, False), (285_000, True)):
+        host.engine.now_ms += wait_ms
+        host.engine.ahead_ms += wait_ms
+        await host.round()
+        assert ("br0" in host.state.section("bridges")) is exists
+        assert bool(host.engine.rows("SELECT * FROM network_problem WHERE problem LIKE '%disappeared%'")) is not exists

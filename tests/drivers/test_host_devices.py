@@ -21,7 +21,7 @@ from girginosvm.hypervisor.process import run_checked
 from tests.support.feature_reconciler import run_round
 from tests.support.lab.namespaces import wait_until
 from tests.support.network_lab import OUTSIDE, Namespace
-from tests.support.network_scenarios import assert_routed_web_server
+from tests.support.network_scenarios import assert_carries, assert_routed_web_server
 
 pytestmark = pytest.mark.host
 ROUTER = "192.0.2.1"
@@ -95,6 +95,7 @@ def test_each_change_of_a_tap_is_undone_and_logged(new_lab):
     guest = add_nat_guest(lab)
     node, tap = guest.node, guest.nic.tap
     node.context.log, before = Logger(log, level="warning"), describe(node, tap)
+    client, server = guest.connect(lab.outside, OUTSIDE, 80)
     gateway_mac = node.run("cat", "/sys/class/net/br-lan/address")
     changes = {
         f"link set {tap} master br-nat": "it is in br-nat instead of br-lan",
@@ -103,17 +104,12 @@ def test_each_change_of_a_tap_is_undone_and_logged(new_lab):
         f"link set {tap} type bridge_slave isolated on flood off": "its port settings were changed: flood, isolated",
         "link delete br-lan": "it is in no bridge instead of br-lan",
     }
-
-    def is_connected_after_round():
-        lab.wait_for_next_check()
-        return not guest.is_blocked(lab.outside, OUTSIDE, 81)
-
     for change in changes:
         node.ip(change)
         lab.wait_for_next_check()
         assert describe(node, tap) == before, change
-        # With NetworkManager, a bridge that was made again can lose its address once more. That starts another round.
-        wait_until(is_connected_after_round, 30, f"a connection after {change}")
+        assert_carries(client, server)
+    lab.wait_for_next_check()
     logged = [(row["event"], row["tap"], row["reason"]) for row in map(json.loads, log.getvalue().splitlines())]
     assert logged == [("network.tap-repaired", tap, reason) for reason in changes.values()]
     assert node.run("cat", "/sys/class/net/br-lan/address") == gateway_mac

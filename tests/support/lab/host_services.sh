@@ -23,6 +23,7 @@ dns=none
 hostname-mode=none
 auth-polkit=false
 [device]
+match-device=driver:veth
 managed=1
 END
 

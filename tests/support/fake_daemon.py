@@ -217,6 +217,8 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_post("/v1/auth/logout", _empty)
     application.router.add_get("/v1/health", _health)
     application.router.add_get("/v1/mirror", _mirror)
+    application.router.add_get("/v1/cpu-models", _cpu_models)
+    application.router.add_get("/v1/cpu-models/default", _default_cpu_model)
     application.router.add_get("/v1/schema", show_schema)
     application.router.add_get("/v1/events/stream", fake.stream)
     application.router.add_get("/v1/vms/{id}/serial", fake.serial)
@@ -277,6 +279,16 @@ async def _health(_: web.Request) -> web.Response:
 
 async def _mirror(_: web.Request) -> web.Response:
     return web.json_response({"items": [{"name": "debian-13", "version": "13.1"}]})
+
+
+async def _cpu_models(_: web.Request) -> web.Response:
+    model = {"name": "Haswell-noTSX", "level": "x86-64-v3", "on_all_nodes": True, "missing_on": [], "default": False}
+    return web.json_response({"items": [model]})
+
+
+async def _default_cpu_model(_: web.Request) -> web.Response:
+    default = {"model": "host", "level": "x86-64-v3", "best_common": "Haswell-noTSX"}
+    return web.json_response(default | {"warnings": [], "warnings_said": []})
 
 
 async def _index(_: web.Request) -> web.FileResponse:

@@ -723,7 +723,7 @@ export default {
   "processor.models": "CPU models",
   "processor.features": "CPU features",
   "processor.machine-types": "Machine types",
-  "replicate.failover-only": "Accept a node whose processor allows a failover, but no live migration",
+  "replicate.failover-only": "Failover only: accept a processor that allows no live migration",
   "failover.migration": "Live migration",
   "failover.no-migration": "Not possible: the processor of {standby} differs",
   "retention.title": "Retention",

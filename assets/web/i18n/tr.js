@@ -723,7 +723,7 @@ export default {
   "processor.models": "İşlemci modelleri",
   "processor.features": "İşlemci özellikleri",
   "processor.machine-types": "Makine türleri",
-  "replicate.failover-only": "İşlemcisi yük devretmeye uygun olan, ancak canlı taşımaya uygun olmayan bir düğüm de seçilebilsin",
+  "replicate.failover-only": "Yalnızca yük devretme: canlı taşımaya uygun olmayan işlemci de kabul edilsin",
   "failover.migration": "Canlı taşıma",
   "failover.no-migration": "Yapılamaz: {standby} düğümünün işlemcisi farklı",
   "retention.title": "Saklama süresi",

@@ -1,4 +1,4 @@
-"""The RPM on two hosts with systemd: services, a cluster with a center, a VM, upgrade and removal."""
+"""The RPM on two hosts with systemd: services, a cluster with a center, a VM, a reboot, upgrade and removal."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab import image_mirror
 from tests.support.lab.almalinux_host import AlmaLinuxHost, build_requirements
 from tests.support.lab.installable import package_tree
 from tests.support.lab.lab_node import NETWORK_OPTIONS
@@ -21,8 +20,16 @@ UNITS = ("girginosvm-raft", "girginosvm")
 MAX_EXPOSURE = {
     "girginosvm-raft": 2.6,
     "girginosvm-guard": 2.6,
-    "girginosvm": 3.9,  # 0.2 of it for the raw sockets that announce addresses
+    "girginosvm": 4.0,  # of it, 0.2 for the raw sockets that announce addresses, and 0.1 for killing a QEMU that hangs
 }  # of systemd-analyze security, from 0 to 10
+# The guest's kernel writes nothing back by itself, so the record is on the disk only after a proper shutdown.
+USER_DATA = """#!/bin/sh
+echo 0 >/proc/sys/vm/dirty_writeback_centisecs
+mount -o remount,commit=3600 /disk
+cp /disk/record /www/previous
+head -c 16 /dev/urandom | md5sum >/disk/record
+cp /disk/record /www/record
+"""
 
 
 @pytest.fixture
@@ -35,18 +42,6 @@ def switch() -> Iterator[Switch]:
 def hosts(switch: Switch) -> Iterator[tuple[AlmaLinuxHost, AlmaLinuxHost]]:
     with AlmaLinuxHost("h1", switch=switch) as first, AlmaLinuxHost("h2", switch=switch) as second:
         yield first, second
-
-
-def install_and_start(host: AlmaLinuxHost, packages: tuple[Path, ...], image: Path) -> None:
-    """Do what docs/install.md says, with an image mirror in a directory of the host."""
-    host.install(*packages)
-    assert host.main_process("girginosvm") == 0  # the administrator starts it
-    host.open_ports()
-    key = image_mirror.create_mirror(host.files / "srv/images", {"tiny": image})
-    (host.files / "etc/girginosvm/girginosvm.toml").write_text(
-        f'address = "{host.address}"\nimage_mirror = "/srv/images"\nimage_trust_key = "/srv/images/{key.name}"\n'
-    )
-    host.run("systemctl", "enable", "--now", *UNITS, timeout=120)  # returns when both have reported that they are ready
 
 
 def check_restrictions(host: AlmaLinuxHost) -> None:
@@ -73,14 +68,30 @@ def check_watchdog(host: AlmaLinuxHost) -> None:
     host.run("systemctl", "restart", "girginosvm")
 
 
-def test_installed_product_runs_vm_through_upgrade_and_removal(
+def read_page(switch: Switch, address: str, page: str) -> str:
+    """Wait until the guest serves this page, and return it."""
+    command = switch.command_inside("curl", "-fsm", "3", "--noproxy", "*", f"http://{address}/{page}")
+    return wait_until(lambda: run_command(command, False, 10).stdout, 180, f"the page {page} of {address}")
+
+
+def guests_unit(host: AlmaLinuxHost) -> list[str]:
+    """The state of the unit that shuts guests down, and the id of its present run."""
+    return [
+        host.run("systemctl", "show", "-P", name, "girginosvm-guests").stdout.strip()
+        for name in ("ActiveState", "InvocationID")
+    ]
+
+
+def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
     compiled_build: Path, tiny: Path, tmp_path: Path, switch: Switch, hosts: tuple[AlmaLinuxHost, AlmaLinuxHost]
 ) -> None:
     center, node = hosts
     package, upgrade = (package_tree(compiled_build, tmp_path, release) for release in (1, 2))
     requirements = build_requirements(tmp_path / "requirements", package)
     for host in hosts:
-        install_and_start(host, (*requirements, package), tiny)
+        host.install(*requirements, package)
+        assert host.main_process("girginosvm") == 0  # the administrator starts it
+        host.start_services({"tiny": tiny})
     check_restrictions(center)
 
     center.girginosvm("center", "promote", "--public-url", f"https://{center.address}:1997")
@@ -91,22 +102,33 @@ def test_installed_product_runs_vm_through_upgrade_and_removal(
     node.girginosvm("image", "pull", "tiny")
     node.girginosvm("net", "pool", "add", *NETWORK_OPTIONS)
     options = ("--name", "web", "--image", "tiny", "--network", "lab", "--memory", "128")
-    center.girginosvm("vm", "create", *options, "--node", "h2")
+    (center.files / "root/user-data").write_text(USER_DATA)
+    center.girginosvm("vm", "create", *options, "--node", "h1", "--user-data", "/root/user-data")
     address = str(node.wait_for_vm("web", "running")["addresses"][0])
 
     def answers_ping() -> bool:
         return run_command(switch.command_inside("ping", "-c1", "-W1", address), False, 10).returncode == 0
 
-    wait_until(answers_ping, 180, f"a ping from {address}")
-    guest = node.qemu_processes()
-    assert len(guest) == 1
+    record = read_page(switch, address, "record")
     report = node.run("girginosvm", "doctor", check=False)  # warns that there is no KVM
     assert report.returncode == 1, report.stdout
 
-    center.girginosvm("vm", "migrate", "web", "--target", "h1", timeout=180)
-    assert (len(center.qemu_processes()), node.qemu_processes(), answers_ping()) == (1, [], True)
+    assert (len(center.qemu_processes()), node.qemu_processes()) == (1, [])
     center.girginosvm("vm", "migrate", "web", "--target", "h2", timeout=180)
-    guest = node.qemu_processes()
+    assert (center.qemu_processes(), len(node.qemu_processes())) == ([], 1)
+    assert read_page(switch, address, "record") == record
+
+    node.shut_down()
+    node.start()
+    assert read_page(switch, address, "record") != record
+    assert read_page(switch, address, "previous") == record
+    guest, unit = node.qemu_processes(), guests_unit(node)
+    assert unit[0] == "active"
+
+    # An installation from before that unit gets it with the upgrade.
+    center.run("systemctl", "stop", "girginosvm-guests")
+    center.install(upgrade)
+    wait_until(lambda: guests_unit(center)[0] == "active", 60, "the upgrade to start the unit")
 
     check_watchdog(node)
     settings = (node.files / "etc/girginosvm/girginosvm.toml").read_text()
@@ -116,6 +138,7 @@ def test_installed_product_runs_vm_through_upgrade_and_removal(
     assert (node.files / "etc/girginosvm/girginosvm.toml").read_text() == settings
     node.wait_for_vm("web", "running")
     assert (node.qemu_processes(), answers_ping()) == (guest, True)
+    assert guests_unit(node) == unit
 
     node.run("systemctl", "stop", *UNITS)
     results = node.run("systemctl", "show", "-P", "Result", *UNITS).stdout.split()
@@ -134,3 +157,4 @@ def test_installed_product_runs_vm_through_upgrade_and_removal(
     node.run("systemctl", "enable", "--now", *UNITS, timeout=120)
     node.wait_for_vm("web", "running")
     assert (node.qemu_processes(), answers_ping()) == (guest, True)
+    assert guests_unit(node) == unit

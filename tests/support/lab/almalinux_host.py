@@ -11,7 +11,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.lab import installable
+from tests.support.lab import image_mirror, installable
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, wait_until
 from tests.support.lab.systemd_host import SystemdHost
@@ -96,10 +96,16 @@ class AlmaLinuxHost(SystemdHost):
         network = NETWORK.format(address=switch.address(name)) if switch else ""
         super().__init__(name, switch=switch, prepare=PREPARE + network)
 
-    def open_ports(self) -> None:
-        """Add the service of the installed package to the default zone of firewalld, as docs/install.md says."""
+    def start_services(self, images: dict[str, Path]) -> None:
+        """Do what docs/install.md says after the RPM, with a mirror of these images in a directory of the host."""
+        key = image_mirror.create_mirror(self.files / "srv/images", images)
+        (self.files / "etc/girginosvm/girginosvm.toml").write_text(
+            f'address = "{self.address}"\nimage_mirror = "/srv/images"\nimage_trust_key = "/srv/images/{key.name}"\n'
+        )
         self.run("firewall-cmd", "--permanent", "--add-service=girginosvm")
         self.run("firewall-cmd", "--reload")
+        self.run("systemctl", "enable", "--now", "girginosvm-raft", "girginosvm", timeout=120)
+        wait_until(lambda: self.girginosvm("node", "list"), 60, "the first report of the node")
 
     def install(self, *packages: Path) -> None:
         """Install or upgrade packages."""

@@ -22,13 +22,11 @@ MAX_EXPOSURE = {
     "girginosvm-guard": 2.6,
     "girginosvm": 4.0,  # of it, 0.2 for the raw sockets that announce addresses, and 0.1 for killing a QEMU that hangs
 }  # of systemd-analyze security, from 0 to 10
-# The guest's kernel writes nothing back by itself, so the record is on the disk only after a proper shutdown.
+# Like a database with a write cache, the guest keeps its record in memory (/www), and flushes it when it shuts down.
 USER_DATA = """#!/bin/sh
-echo 0 >/proc/sys/vm/dirty_writeback_centisecs
-mount -o remount,commit=3600 /disk
+sed -i '1a cp /www/record /disk/record' /bin/power-off
 cp /disk/record /www/previous
-head -c 16 /dev/urandom | md5sum >/disk/record
-cp /disk/record /www/record
+head -c 16 /dev/urandom | md5sum >/www/record
 """
 
 

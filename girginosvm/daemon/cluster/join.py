@@ -11,7 +11,7 @@ import msgspec
 
 from girginosvm import __version__
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
-from girginosvm.core.errors import Conflict, Invalid, Unauthenticated, Unavailable
+from girginosvm.core.errors import Conflict, HostError, Invalid, Unauthenticated, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.cluster import state_swap
@@ -186,15 +186,20 @@ async def _fetch_ca(node_url: str, token_fingerprint: str) -> str:
 async def _request_admission(
     node_url: str, admission: requests.RequestJoin, context: SSLContext
 ) -> responses.JoinAnswer:
-    return await client.request(
-        node_url,
-        "POST",
-        requests.RequestJoin.action.path,
-        responses.JoinAnswer,
-        context=context,
-        body=admission,
-        deadline_s=_ADMISSION_TIMEOUT_S,
-    )
+    try:
+        return await client.request(
+            node_url,
+            "POST",
+            requests.RequestJoin.action.path,
+            responses.JoinAnswer,
+            context=context,
+            body=admission,
+            deadline_s=_ADMISSION_TIMEOUT_S,
+        )
+    except HostError:
+        # If the cluster has replaced its CA since it was fetched, this names the cause and asks for a new token.
+        await _fetch_ca(node_url, ca_fingerprint(admission.token))
+        raise
 
 
 def initial_files(

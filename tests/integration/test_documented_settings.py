@@ -74,6 +74,7 @@ def samples(root: Path) -> Values:
         "ha_flap_cooldown": 600,
         "ha_global_max_per_min": 2,
         "quorum_required": False,
+        "shutdown_timeout": 600,
         "log_level": "debug",
     }
 

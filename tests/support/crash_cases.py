@@ -424,7 +424,8 @@ CRASH_CASES = (
     ),
     CrashCase(
         "agent start",
-        "agent/facts.observe agent/facts.capabilities agent/images.remove_leftovers agent/volumes.remove_leftovers "
+        "agent/facts.observe agent/facts.capabilities agent/facts.processor "
+        "agent/images.remove_leftovers agent/volumes.remove_leftovers "
         "agent/volumes.facts agent/propose agent/usage.read",
         restart_agent,
     ),

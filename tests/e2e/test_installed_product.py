@@ -110,6 +110,7 @@ def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
     record = read_page(switch, address, "record")
     report = node.run("girginosvm", "doctor", check=False)  # warns that there is no KVM
     assert report.returncode == 1, report.stdout
+    assert "revert: ok" in center.run("girginosvm", "selftest", "--host", timeout=300).stdout
 
     assert (len(center.qemu_processes()), node.qemu_processes()) == (1, [])
     center.girginosvm("vm", "migrate", "web", "--target", "h2", timeout=180)

@@ -316,6 +316,20 @@ async def test_copy_of_killed_process_can_be_cancelled(qemu: QemuDriver, host: A
 
 
 @pytest.mark.host
+async def test_writing_guest_survives_many_cancelled_copies(qemu: QemuDriver) -> None:
+    """QEMU can crash if a copy with synchronous writes ends during a write."""
+    spec = await start_vm(qemu, create_writing_vm(qemu))
+    request = copy_of(spec, create_disk(qemu, "copy.raw", DISK_MIB), bandwidth_mib_s=1)
+    for _ in range(40):
+        copying = asyncio.create_task(qemu.migrations.copy_disks(request))
+        await wait_until(lambda: qemu.migrations.progress(spec.id), "the copy to begin")
+        await qemu.migrations.cancel(spec.id)
+        with pytest.raises(HostError, match="was cancelled"):
+            await copying
+    assert await state_of(qemu, spec) == (PowerState.RUNNING, [spec.disks[0].path])
+
+
+@pytest.mark.host
 async def test_host_failure_after_killed_switch_starts_vm_with_defined_disk(qemu: QemuDriver, host: Any) -> None:
     spec = await start_vm(qemu, create_writing_vm(qemu))
     request = copy_of(spec, create_disk(qemu, "copy.raw", DISK_MIB))

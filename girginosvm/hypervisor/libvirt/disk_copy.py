@@ -1,6 +1,6 @@
 """Copies disks of a VM to other volumes of the same host, and lets the VM use the copies.
 
-QEMU's mirror (virDomainBlockCopy) copies the disks of a running VM, and then repeats every write on both. libvirt knows
+QEMU's mirror (virDomainBlockCopy) copies the disks of a running VM, and then the guest's newer writes. libvirt knows
 the state of a copy, so another process can continue or cancel it. qemu-img copies the disks of a VM that is off.
 Neither writes blocks of zeros, whatever ``detect_zeroes`` says: libvirt takes that setting from the disk, and all disks
 of girginosvm have it.
@@ -43,13 +43,12 @@ from girginosvm.hypervisor.storage.directory_pool import disk_size
 from girginosvm.hypervisor.storage.qemu_img import convert
 
 AnswerT = TypeVar("AnswerT")
-# The volume exists, also when it is empty. Without TRANSIENT_JOB libvirt refuses persistent domains. With synchronous
-# writes a guest cannot write faster than the copy, which would then never end.
-_FLAGS: Final = (
-    libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT
-    | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
-    | libvirt.VIR_DOMAIN_BLOCK_COPY_SYNCHRONOUS_WRITES
-)
+# The volume exists, also when it is empty. Without TRANSIENT_JOB libvirt refuses persistent domains.
+# Never SYNCHRONOUS_WRITES: if such a copy is cancelled or fails during a write, QEMU uses freed memory and can crash.
+_FLAGS: Final = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
+# A guest that keeps writing is paused for the rest of a disk when at most this much is left.
+_MAX_REST_BYTES: Final = 32 * MIB
+_PROGRESS_AGE_S: Final = 0.15  # QEMU looks for new writes every 0.1 s
 _CHECK_INTERVAL_S: Final = 0.5
 # How long a guest may be paused until both disks are equal. Only its last writes are left to copy.
 _MAX_PAUSE_S: Final = 60
@@ -59,15 +58,15 @@ _SWITCH_TIMEOUT_S: Final = 300
 class _State(Enum):
     OFF = auto()
     COPYING = auto()
-    EQUAL = auto()  # each write goes to both disks
+    EQUAL = auto()  # except for the newest writes
     SWITCHED = auto()
 
 
 class _Copy(msgspec.Struct, frozen=True):
-    """What QEMU's mirror does with a disk: its new path, and whether both are equal."""
+    """What QEMU's mirror does with a disk: its new path, and whether QEMU has once copied all of it."""
 
     path: str
-    is_equal: bool
+    is_ready: bool
 
 
 class DiskCopier:
@@ -238,8 +237,17 @@ def _continue_copies(connection: Any, spec: DiskCopySpec, begun: set[str]) -> _S
         begun.add(disk.target)
     if not disks:
         return _State.SWITCHED
-    is_equal = all(disk.target in copies and copies[disk.target].is_equal for disk in disks)
+    is_equal = all(disk.target in copies and _has_caught_up(domain, disk, copies[disk.target]) for disk in disks)
     return _State.EQUAL if is_equal else _State.COPYING
+
+
+def _has_caught_up(domain: Any, disk: DiskSpec, copy: _Copy) -> bool:
+    """Whether only the newest writes are left to copy. QEMU may never call the copy of a busy disk ready."""
+    job = domain.blockJobInfo(disk.target)
+    if not job:
+        return False
+    rest = job["end"] - job["cur"]
+    return bool(rest <= _MAX_REST_BYTES and (copy.is_ready or 100 * rest < job["cur"]))
 
 
 def _used_bytes(domain: Any, disk: DiskSpec, new: DiskSpec) -> int:
@@ -311,10 +319,19 @@ def _wait_until_equal(domain: Any, disks: tuple[DiskSpec, ...]) -> None:
     """Wait for the last writes of a paused guest, so that switching cannot fail for lack of space."""
     end = time.monotonic() + _MAX_PAUSE_S
     for disk in disks:
-        while not (copy := domain.blockJobInfo(disk.target)) or copy["cur"] < copy["end"]:
+        with contextlib.suppress(libvirt.libvirtError):  # a copy that has failed is reported below
+            domain.blockJobSetSpeed(disk.target, 0)
+    time.sleep(_PROGRESS_AGE_S)
+    for disk in disks:
+        while not (copy := domain.blockJobInfo(disk.target)) or not _is_complete(domain, disk, copy):
             if not copy or time.monotonic() > end:
                 raise HostError("disk-copy-failed", f"copying the last writes to {disk.path} failed")
             time.sleep(0.02)
+
+
+def _is_complete(domain: Any, disk: DiskSpec, job: dict[str, int]) -> bool:
+    copy = _copies(domain).get(disk.target)
+    return job["cur"] >= job["end"] and copy is not None and copy.is_ready
 
 
 def _abandon(connection: Any, vm: str, *, resumes: bool) -> None:

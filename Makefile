@@ -9,6 +9,9 @@ COMPILE := PYTHONDONTWRITEBYTECODE= $(PY) -m compileall -q girginosvm tests/supp
 # Tests run on this machine, or in the target system: a Debian 13 that is set up like AlmaLinux 10.
 PYTEST_machine := PYTHONDONTWRITEBYTECODE= $(PY) -m pytest
 PYTEST_target := PYTHONDONTWRITEBYTECODE= PY=$(PY) build/target/run.sh python -m pytest
+# An emulated guest takes a whole core while it boots, so fewer of those tests run at a time.
+JOBS_machine = $(JOBS)
+JOBS_target = $(shell echo $$(($(JOBS) > 1 ? $(JOBS) - 1 : 1)))
 TESTS_machine := tests
 TESTS_target := tests/drivers tests/e2e tests/integration
 
@@ -58,7 +61,7 @@ test: $(if $(filter unit,$(LEVEL)),tools,setup) ## all checks and tests; LEVEL=u
 test-on-%: export STORMS = 60
 test-on-%:
 	@rm -f .cache/failed-tests
-	@$(PYTEST_$*) -n $(JOBS) $(TESTS_$*) -m "$* and ($(MARK_$(LEVEL)))" --durations=20 || $(MAKE) -s repeat-on-$*
+	@$(PYTEST_$*) -n $(JOBS_$*) $(TESTS_$*) -m "$* and ($(MARK_$(LEVEL)))" --durations=20 || $(MAKE) -s repeat-on-$*
 
 # Emulated hosts, browsers and clusters share few cores, and can miss their time limits. REPEAT=no is strict.
 repeat-on-%:

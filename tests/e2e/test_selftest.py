@@ -49,7 +49,9 @@ def node(host: LabHost, tiny: Path) -> LabNode:
 
 
 def selftest_command(node: LabNode) -> list[str]:
-    return [sys.executable, "-m", "girginosvm", "selftest", "--host", "--root", str(node.host.root)]
+    # A test run in the background of a shell ignores Ctrl-C, and its children would inherit that.
+    program = ["env", "--default-signal=INT", sys.executable, "-m", "girginosvm"]
+    return [*program, "selftest", "--host", "--root", str(node.host.root)]
 
 
 def selftest(node: LabNode) -> tuple[int, list[str]]:

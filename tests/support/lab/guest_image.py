@@ -111,7 +111,7 @@ def _build_initramfs(work: Path, kernel: str) -> bytes:
         (tree / name).mkdir(parents=True)
     shutil.copy(work / "busybox-static/bin/busybox", tree / "bin")
     shutil.copy(work / "qemu-guest-agent/usr/sbin/qemu-ga", tree / "bin")
-    shutil.copy(next((work / "libc6").rglob("ld-linux-x86-64.so.2")), tree / "lib64")
+    shutil.copy(work / "libc6/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2", tree / "lib64")
     for library in LIBRARIES:
         file = next(path for folder in work.glob("lib*") for path in folder.rglob(library))
         shutil.copy(file, tree / "lib/x86_64-linux-gnu")

@@ -66,7 +66,7 @@ exit codes:
   1  failed
   2  wrong input
   3  --host: not run as root
-  5  --host: the node runs no VMs, since it is a witness
+  5  --host: the node runs no VMs, since it is a witness or has a fake host
   7  --host: not tested; the node is stopped, or memory or disk space is short
   8  --host: the node ended during the test"""
 

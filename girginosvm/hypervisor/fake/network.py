@@ -96,7 +96,8 @@ class FakeRouting:
 
     def _problems(self, spec: RoutingSpec) -> dict[str, str]:
         bridges = [network.bridge for network in spec.networks if network.vlan or network.kind == "routed"]
-        return {} if spec.uplink in ("", "eth0") else dict.fromkeys(bridges, f"its uplink {spec.uplink} does not exist")
+        missing = f"its uplink {spec.uplink} does not exist; name the network card in the setting uplink"
+        return {} if spec.uplink in ("", "eth0") else dict.fromkeys(bridges, missing)
 
 
 class FakeNeighbours:

@@ -41,6 +41,7 @@
 --noinclude-dlls=libbz2.so*
 --noinclude-dlls=libuuid.so*
 --noinclude-dlls=libsqlite3.so*
+--noinclude-dlls=libzstd.so*
 
 # not needed at run time (pyroute2 needs unittest.mock: unittest stays)
 --nofollow-import-to=pyroute2.fixtures

@@ -79,7 +79,7 @@ def test_join_refuses_certificate_of_other_ca(start_node: StartNode, tmp_path: P
     with run_impostor(tmp_path / "impostor") as impostor:
         impostor.response = json.dumps({"certificate": cluster_ca + impostor.authority}).encode()
         status, answer = join(second, impostor.url, create_join_token(first))
-    assert impostor.requested_paths == [AUTHORITY_PATH]  # no later request, so the token was not sent
+    assert impostor.requested_paths == [AUTHORITY_PATH] * 2  # it asks if the CA was replaced; the token was not sent
     assert (status, answer["code"]) == (502, "node-strange")
     assert "is not trusted" in answer["detail"]
     assert membership(second)["cluster"] == cluster

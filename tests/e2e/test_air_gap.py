@@ -17,7 +17,6 @@ pytestmark = pytest.mark.lab
 
 ADDRESS = "192.0.2.1"
 PREPARE = f"""{installable.PREPARE}
-printf 'user = "qemu"\\ngroup = "qemu"\\n' >etc/libvirt/qemu.conf
 rm -f dev/kvm
 """
 # The only way out is a cable whose other end answers nothing. DNS servers are behind it, too.

@@ -28,7 +28,6 @@ PASSWORD: Final = "correct horse battery"
 NO_VM: Final = "--skip-host-test"
 # Without /dev/kvm the VM of the installer's test is emulated at once, also where that device exists but is useless.
 PREPARE: Final = f"""{installable.PREPARE}
-printf 'user = "qemu"\\ngroup = "qemu"\\n' >etc/libvirt/qemu.conf
 rm -f dev/kvm
 """
 COMMAND_OF_MANUAL: Final = """

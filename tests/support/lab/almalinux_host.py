@@ -1,6 +1,6 @@
 """A host with systemd on which the RPM is installed and used as on AlmaLinux 10.
 
-In addition to what ``installable`` prepares, QEMU runs as the user ``qemu``, libvirt's socket has AlmaLinux's name, and
+In addition to what ``installable`` prepares, libvirt's socket has AlmaLinux's name, and
 an RPM ``services`` enables, disables and restarts services as systemd's package does there. As on a new AlmaLinux,
 firewalld and NetworkManager run, ``rp_filter`` is strict, and ``libvirt-guests`` is off. The programs are Debian's.
 """
@@ -18,7 +18,6 @@ from tests.support.lab.systemd_host import SystemdHost
 
 PREPARE = f"""{installable.PREPARE}
 rm -r etc/systemd/system/girginosvm*.service.d
-printf 'user = "qemu"\\ngroup = "qemu"\\n' >etc/libvirt/qemu.conf
 mkdir -p var/lib/rpm etc/systemd/system/sockets.target.wants etc/systemd/system-preset
 for unit in libvirtd.socket virtlogd.socket; do
     ln -s "/lib/systemd/system/$unit" etc/systemd/system/sockets.target.wants

@@ -49,6 +49,7 @@ PRETTY_NAME="AlmaLinux 10.0 (Purple Lion)"
 END
 for name in semodule restorecon; do ln -sf /bin/true usr/sbin/$name; done
 chroot . useradd --system --no-create-home qemu
+printf 'user = "qemu"\\ngroup = "qemu"\\n' >etc/libvirt/qemu.conf
 mkdir etc/systemd/system/girginosvm{,-raft,-guard}.service.d
 printf '[Service]\\nProtectHome=no\\n' >etc/systemd/system/girginosvm-raft.service.d/python.conf
 cp etc/systemd/system/girginosvm-{raft,guard}.service.d/python.conf

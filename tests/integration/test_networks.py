@@ -66,11 +66,13 @@ def test_request_completes_after_kill(nodes, point):
     node, number = nodes[1], NETWORK_FAILPOINTS.index(point)
     method, path, body = REQUESTS[point.removeprefix("agent/").partition(":")[0]]
     body = body and {name: value.format(n=number) if isinstance(value, str) else value for name, value in body.items()}
+    tap = tap_name(node.call("GET", "/v1/vms/web")["id"], 0)
     killed = len(node.killed)
     (node.root / "fuse").write_text(point)
     if "repair_taps" in point:
+        # The agent waits for the lock of this file, so no request may be sent inside the block.
         with FakeHostState(node.root / "var/lib/girginosvm/fake-host.json").edit("taps") as faults:
-            faults[tap_name(node.call("GET", "/v1/vms/web")["id"], 0)] = "it is down"
+            faults[tap] = "it is down"
     answer = node.call(method, path, body, key=f"k{number}" * (method == "POST"))
     assert "code" not in answer, answer
     node.wait_until(lambda: len(node.killed) > killed, point)

@@ -33,8 +33,9 @@ def main() -> int:
 
         guest_shutdown.main(words[1:])
     if command == "__complete":
-        from girginosvm.cli import completion, local
-        from girginosvm.core.root import resolve_root
+        from girginosvm.cli import local
+        from girginosvm.cli.parsing import completion
+        from girginosvm.core.system.root import resolve_root
 
         return completion.main(words[1:], local.resolve_socket(None, resolve_root(None, os.environ), os.environ))
     from girginosvm.cli.main import main as run_command_line

@@ -8,13 +8,14 @@ import time
 from collections.abc import Container
 from typing import Any
 
-from girginosvm.cli import confirmation, remote
+from girginosvm.cli import remote
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation, translate_error
+from girginosvm.cli.display import confirmation
+from girginosvm.cli.display.output import Console
+from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, error_from_response, usage_error
-from girginosvm.cli.output import Console
-from girginosvm.cli.progress import ProgressPrinter, check_operation, wait_for_operation
 
 # These errors concern the connection or the user: every other request would fail, too.
 _FATAL_CODES = frozenset({"agent-unreachable", "certificate-untrusted", "sign-in-needed", "url-invalid"})

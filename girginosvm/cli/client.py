@@ -16,8 +16,8 @@ from typing import IO, Any, Final, cast
 from urllib.parse import quote, urlencode, urlsplit
 
 from girginosvm.cli.errors import CliError, error_from_response
-from girginosvm.core import text
 from girginosvm.core.backoff import retry_delay_s
+from girginosvm.core.parsing import text
 
 _DEFAULT_PORT: Final = 1996
 _MAX_TRIES: Final = 4
@@ -222,7 +222,7 @@ class Client:
         except (OSError, ValueError) as error:  # SSLError is an OSError
             raise CliError("Invalid", "ca-unreadable", f"cannot read the CA file {ca_file}: {error}") from error
         if as_node:
-            from girginosvm.http import client_hello  # rarely needed
+            from girginosvm.http.certificates import client_hello  # rarely needed
 
             context.set_alpn_protocols([client_hello.NODE_PROTOCOL, client_hello.HTTP_PROTOCOL])
         return http.client.HTTPSConnection(host, port, timeout=timeout, context=context)
@@ -243,7 +243,7 @@ class Client:
             if "mismatch" in str(error):  # the CA is trusted, but the certificate is for another name
                 hint = "use a name or address of the node; to see them: girginosvm node show NODE (on a node)"
             return CliError("Unauthenticated", "certificate-untrusted", f"{self.address}: {error}", hint=hint)
-        from girginosvm.core import start_failure  # imports pathlib, needed only here
+        from girginosvm.core.system import start_failure  # imports pathlib, needed only here
 
         detail = f"no agent answers at {self.address}: {error.strerror or error}"
         hint = (

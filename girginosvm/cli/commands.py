@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from typing import Any, Final, Literal, Required, TypedDict
 from urllib.parse import quote
 
-from girginosvm.cli import aliases
 from girginosvm.cli.command_table import LIST_PATHS
 from girginosvm.cli.errors import CliError
+from girginosvm.cli.parsing import aliases
 
 
 class CommandField(TypedDict, total=False):

@@ -7,11 +7,11 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from girginosvm.cli import output
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display import output
+from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError
-from girginosvm.cli.output import Console
 
 _PAGE_SIZE: Final = 500
 _FIRST_ROWS: Final = 50

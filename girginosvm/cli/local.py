@@ -8,10 +8,10 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from girginosvm.cli.errors import CliError
-from girginosvm.core.text import redact_url
+from girginosvm.core.parsing.text import redact_url
 
 if TYPE_CHECKING:
-    from girginosvm.core.problem_pages import ProblemPage
+    from girginosvm.core.texts.problem_pages import ProblemPage
 
 _SYSTEMD_ADVICE: Final = re.compile(r"(systemctl|journalctl) [^;]*\bgirginosvm")
 _UNIT_DIRECTORIES: Final = (
@@ -66,7 +66,7 @@ def settings(root: str, environment: Mapping[str, str], **options: Any) -> dict[
             }
         )
     if os.path.exists(result.settings.path("db", "state.db")):
-        from girginosvm.cli.offline import effective_settings  # imports the database code
+        from girginosvm.cli.diagnostics.offline import effective_settings  # imports the database code
 
         cluster_values = effective_settings(result.settings)
         items = [{**item, "cluster": cluster_values.get(str(item["name"]), "")} for item in items]
@@ -75,7 +75,7 @@ def settings(root: str, environment: Mapping[str, str], **options: Any) -> dict[
 
 def explain(code: str) -> dict[str, Any]:
     """Return the help page of an error code; without a code, a list of all codes."""
-    from girginosvm.core import problem_pages  # slow to import
+    from girginosvm.core.texts import problem_pages  # slow to import
 
     if not code:
         pages = [page for name in problem_pages.list_codes() if (page := problem_pages.load_page(name)) is not None]
@@ -86,8 +86,8 @@ def explain(code: str) -> dict[str, Any]:
 
 def find_page(code: str) -> ProblemPage:
     """Return the help page of an error code or of its alias."""
-    from girginosvm.core import problem_pages
-    from girginosvm.core.problem_aliases import ALIASES
+    from girginosvm.core.texts import problem_pages
+    from girginosvm.core.texts.problem_aliases import ALIASES
 
     page = problem_pages.load_page(code)
     if page is None:

@@ -9,10 +9,11 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import IO, Final
 
-from girginosvm.cli import arguments, command_parser, commands, local, output, remote, secret_input
+from girginosvm.cli import commands, local, remote
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import CliCommand, Invocation
+from girginosvm.cli.display import output
 from girginosvm.cli.errors import (
     EXIT_CODES,
     INTERRUPTED,
@@ -22,7 +23,8 @@ from girginosvm.cli.errors import (
     exit_code_of,
     usage_error,
 )
-from girginosvm.core.root import resolve_root
+from girginosvm.cli.parsing import arguments, command_parser, secret_input
+from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
@@ -85,7 +87,7 @@ class CommandLine:
             self._list_commands(subcommands)
             return 0 if wants_help else 2
         from girginosvm import __version__
-        from girginosvm.cli import suggestions  # for mistakes only
+        from girginosvm.cli.parsing import suggestions  # for mistakes only
 
         prog = self._console.prog
         names = [str(command["name"]) for command in self._commands]
@@ -113,7 +115,7 @@ class CommandLine:
         root = resolve_root(invocation.options._root, self._environment)
         match invocation.command["name"]:
             case "completion":
-                from girginosvm.cli import completion  # other commands do not need it
+                from girginosvm.cli.parsing import completion  # other commands do not need it
 
                 self._console.stdout.write(completion.script(invocation.values["shell"]))
             case "explain":
@@ -126,7 +128,7 @@ class CommandLine:
                 paths = (Path(invocation.values[name]).expanduser() for name in ("directory", "signing_key"))
                 self._console.print_result(write_catalogue(*paths), invocation)
             case "doctor bundle":
-                from girginosvm.cli import support_bundle  # imports half of the product
+                from girginosvm.cli.diagnostics import support_bundle  # imports half of the product
 
                 bundle = support_bundle.SupportBundle(root, self._environment, self._create_client(invocation.options))
                 path = invocation.values.get("file") or support_bundle.default_name()
@@ -192,7 +194,7 @@ class CommandLine:
             self._console.stdout.flush()
             self._console.print_message(f"The event log is intact: {value['events']:,} events verified.")
         if command["name"] == "node evacuation" and invocation.is_table:
-            from girginosvm.cli.progress import evacuation_summary  # rarely needed
+            from girginosvm.cli.display.progress import evacuation_summary  # rarely needed
 
             self._console.stdout.flush()
             self._console.print_message(evacuation_summary(value))
@@ -203,7 +205,7 @@ class CommandLine:
 
     def _run_offline_doctor(self, invocation: Invocation, reason: str) -> int:
         """Check this node from its files. ``reason`` says why the agent did not answer."""
-        from girginosvm.cli import offline  # imports half of the product
+        from girginosvm.cli.diagnostics import offline  # imports half of the product
 
         root = resolve_root(invocation.options._root, self._environment)
         value = offline.diagnose(root, self._environment, reason)

@@ -6,12 +6,13 @@ import contextlib
 from functools import partial
 from typing import Any, Final
 
-from girginosvm.cli import confirmation, node_installation
+from girginosvm.cli import node_installation
 from girginosvm.cli.client import Client, Response, new_idempotency_key, open_upload
 from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display import confirmation
+from girginosvm.cli.display.output import Console, escape_control_characters
+from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, usage_error
-from girginosvm.cli.output import Console, escape_control_characters
-from girginosvm.cli.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
 
 _PAGE_SIZE: Final = 500
 _MAX_PAGE_SIZE: Final = 1000

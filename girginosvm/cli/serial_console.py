@@ -15,10 +15,10 @@ from typing import Final
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, error_from_response, usage_error
-from girginosvm.cli.output import Console
-from girginosvm.core.consoles import Channel
 from girginosvm.core.errors import Problem
+from girginosvm.core.host.consoles import Channel
 from girginosvm.http import websocket
 from girginosvm.http.problems import problem_document
 

@@ -11,7 +11,7 @@ from typing import ClassVar
 
 import msgspec
 
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 
 
 class FieldError(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -19,7 +19,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.codec import encode
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field_metadata
-from girginosvm.core.messages import Message, message
+from girginosvm.core.texts.messages import Message, message
 
 # What each level introduced. Append-only: a released level keeps its number and its meaning.
 LEVELS: Final = {

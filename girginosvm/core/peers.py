@@ -10,8 +10,8 @@ from typing import NoReturn, Protocol
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 
 
 class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core import access, feature_levels, host_types, messages
+from girginosvm.core import access, feature_levels
 from girginosvm.core.action import AgentRequest, Command, Query, Request
+from girginosvm.core.host import host_types
+from girginosvm.core.texts import messages
 
 # Types of ``core`` whose name in the API and in the log is not the name of their class.
 _SCHEMA_NAMES: Final[dict[type, str]] = {
@@ -68,7 +70,7 @@ class Registry:
 
     ``is_tested`` skips the checks of feature levels, which take a tenth of the start of a process. Tests run them.
     ``level`` is the highest feature level that this release supports. Raises TypeError if a manifest contradicts itself
-    or needs a higher level. Registers permissions in ``core.access`` and event texts in ``core.messages``.
+    or needs a higher level. Registers permissions in ``core.access`` and event texts in ``core.texts.messages``.
     """
 
     def __init__(

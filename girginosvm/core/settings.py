@@ -12,10 +12,10 @@ from typing import Annotated, Any, Final, Literal, get_args, get_origin, get_typ
 
 import msgspec
 
-from girginosvm.core import text
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.logger import Level
-from girginosvm.core.units import MIB, parse_duration_s, parse_size, parse_whole_number
+from girginosvm.core.parsing import text
+from girginosvm.core.parsing.units import MIB, parse_duration_s, parse_size, parse_whole_number
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65_535)]
 Days = Annotated[int, msgspec.Meta(ge=0, le=36_500)]

@@ -9,10 +9,10 @@ import os
 import signal
 from pathlib import Path
 
-from girginosvm.core import child_process
 from girginosvm.core.clock import SystemClock
 from girginosvm.core.logger import Logger
-from girginosvm.core.root import resolve_root
+from girginosvm.core.system import child_process
+from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import service_manager
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter

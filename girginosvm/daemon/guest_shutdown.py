@@ -13,10 +13,10 @@ from typing import Final, NoReturn
 
 from girginosvm.core import settings
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.host_shutdown import HostShutdown
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
-from girginosvm.core.root import resolve_root
 from girginosvm.core.settings import Settings
+from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon.process import raise_open_file_limit
 from girginosvm.hypervisor import systemd_units
 from girginosvm.hypervisor.libvirt.running_guests import Guest, RunningGuests

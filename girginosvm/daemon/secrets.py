@@ -12,10 +12,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from girginosvm.core import durable_files
 from girginosvm.core.clock import RandomSource
 from girginosvm.core.errors import Conflict, HostError, Unavailable
-from girginosvm.core.text import read_text
+from girginosvm.core.parsing.text import read_text
+from girginosvm.core.system import durable_files
 
 _PREFIX: Final = "sealed:1:"
 _KEY_BYTES: Final = 32

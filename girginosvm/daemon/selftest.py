@@ -23,9 +23,9 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import girginosvm
-from girginosvm.core.root import resolve_root
+from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import selftest_host, selftest_node
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.tls import CertificateStore
 
 # The packages of requirements/run.in, and C accelerators whose absence Python does not report.
 THIRD_PARTY: Final = (

@@ -17,7 +17,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, Self
 
-from girginosvm.core.child_process import CHILD_FLAG, own_command
+from girginosvm.core.system.child_process import CHILD_FLAG, own_command
 
 _START_TIMEOUT_S: Final = 60
 _END_TIMEOUT_S: Final = 20

@@ -12,9 +12,9 @@ import signal
 from typing import Final
 
 from girginosvm.core.backoff import retry_delay_s
-from girginosvm.core.child_process import CHILD_FLAG, own_command
 from girginosvm.core.errors import HostError
 from girginosvm.core.logger import Logger
+from girginosvm.core.system.child_process import CHILD_FLAG, own_command
 
 _FIRST_RESTART_S: Final = 0.2
 _MAX_RESTART_S: Final = 5.0

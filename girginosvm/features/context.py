@@ -9,11 +9,11 @@ from typing import Any
 
 from girginosvm.core.action import Command
 from girginosvm.core.clock import Clock, LogClock
-from girginosvm.core.host_shutdown import HostShutdown
+from girginosvm.core.host.host_shutdown import HostShutdown
+from girginosvm.core.host.network_types import InterfaceFilter
+from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.logger import Logger
-from girginosvm.core.network_types import InterfaceFilter
 from girginosvm.core.peers import NoPeers, Peers
-from girginosvm.core.pool_paths import path_on_host
 from girginosvm.core.settings import Settings
 from girginosvm.hypervisor.drivers import Host
 from girginosvm.state.reader import Reader

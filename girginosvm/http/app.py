@@ -17,9 +17,10 @@ from girginosvm import __version__
 from girginosvm.core.errors import InternalError, Invalid, Problem
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Registry
-from girginosvm.http import consoles, credentials, documentation, openapi, problem_pages, problems, static, streams
+from girginosvm.http import consoles, credentials, openapi, problems, streams
 from girginosvm.http.backend import Backend
 from girginosvm.http.events import EventHub
+from girginosvm.http.pages import documentation, problem_pages, static
 from girginosvm.http.rejected_requests import RejectionLog
 from girginosvm.http.routes import Handler, Routes, etag, route_not_found
 

@@ -10,7 +10,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query
-from girginosvm.core.consoles import Channel, ConsoleKind
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):

@@ -15,8 +15,8 @@ import aiohttp
 import msgspec
 
 from girginosvm.core.errors import HostError, Invalid, OutcomeUnknown, Unavailable
-from girginosvm.core.tls_without_expiry import ignore_expiry
-from girginosvm.http import client_hello
+from girginosvm.core.system.tls_without_expiry import ignore_expiry
+from girginosvm.http.certificates import client_hello
 from girginosvm.http.problems import problem_from_document
 
 T = TypeVar("T")

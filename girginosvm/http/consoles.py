@@ -9,8 +9,8 @@ from typing import Any, Final, get_args
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.consoles import ConsoleKind
 from girginosvm.core.errors import Forbidden, Problem, Unauthenticated
+from girginosvm.core.host.consoles import ConsoleKind
 from girginosvm.http import websocket
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.credentials import AccessRecheck

@@ -16,7 +16,7 @@ from multidict import MultiMapping
 from girginosvm.core.action import Query, Request
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.fields import field, field_metadata
-from girginosvm.core.messages import Message, message
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.http.validation_messages import describe_validation_error
 
 MAX_DEPTH: Final = 32

@@ -23,7 +23,7 @@ from girginosvm.core.errors import Invalid, Problem
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.credentials import AccessRecheck
 from girginosvm.http.limits import ConcurrencyLimit
-from girginosvm.http.static import SECURITY_HEADERS
+from girginosvm.http.pages.static import SECURITY_HEADERS
 
 HEARTBEAT_S: Final = 15.0
 _QUEUE_SIZE: Final = 256

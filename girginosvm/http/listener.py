@@ -23,7 +23,7 @@ from typing import Final
 
 from aiohttp import web, web_response
 
-from girginosvm.http.client_hello import read_client_hello
+from girginosvm.http.certificates.client_hello import read_client_hello
 
 # Limits of a request: length of a header line, number of headers, seconds for the header and between two requests.
 _MAX_LINE_BYTES: Final = 8190

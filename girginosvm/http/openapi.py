@@ -11,8 +11,8 @@ import msgspec
 
 from girginosvm.core.action import AgentRequest, Command, Query, Request, StreamingRequest
 from girginosvm.core.fields import field_metadata
-from girginosvm.core.messages import Message
 from girginosvm.core.registry import Registry
+from girginosvm.core.texts.messages import Message
 from girginosvm.http.decode import ReadOptions, read_option_names
 
 _REF: Final = "#/components/schemas/{name}"

@@ -19,8 +19,8 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.access import Actor
-from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Forbidden, HostError, Unavailable
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.http import websocket

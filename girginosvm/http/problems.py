@@ -8,7 +8,7 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.errors import Invalid, Problem, ProblemBody, problem_from_body
-from girginosvm.core.messages import parse_message
+from girginosvm.core.texts.messages import parse_message
 
 CONTENT_TYPE: Final = "application/problem+json"
 # Codes with a more specific HTTP status than that of their class.

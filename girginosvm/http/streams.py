@@ -20,9 +20,9 @@ from girginosvm.http.credentials import AccessRecheck
 from girginosvm.http.events import EventHub
 from girginosvm.http.limits import ConcurrencyLimit
 from girginosvm.http.listener import mark_authenticated
+from girginosvm.http.pages.static import SECURITY_HEADERS
 from girginosvm.http.peer_client import peer_certificate
 from girginosvm.http.routes import StreamingHandler
-from girginosvm.http.static import SECURITY_HEADERS
 from girginosvm.http.uploads import receive_upload
 
 _WRITE_TIMEOUT_S: Final = 10.0

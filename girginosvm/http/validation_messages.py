@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from girginosvm.core.messages import MESSAGES, Message, message
+from girginosvm.core.texts.messages import MESSAGES, Message, message
 
 _BOUND: Final = re.compile(r"Expected `(?:int|float)(?: \| null)?` (>=|<=) (-?[\d.]+)")
 _LENGTH: Final = re.compile(r"Expected `(\w+)(?: \| null)?` of length (>=|<=) (\d+)")

@@ -11,7 +11,7 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.consoles import Channel
+from girginosvm.core.host.consoles import Channel
 from girginosvm.http.problems import problem_from_document
 
 # A ping keeps proxies from closing an idle console, and finds a peer that is gone.

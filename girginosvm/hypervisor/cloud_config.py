@@ -13,7 +13,7 @@ from typing import Any, Final
 import yaml
 
 from girginosvm.core.errors import FieldError, Invalid
-from girginosvm.core.ssh_keys import parse_authorized_keys
+from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 
 _PART: Final = "a part of this user-data"
 # libyaml's loader: the one in Python needs seconds for a list of 24,000 short entries and blocks the whole process.

@@ -13,11 +13,11 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.durable_files import fsync_path, write_file
 from girginosvm.core.errors import disk_error
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.host_types import SeedSpec
+from girginosvm.core.host.host_types import SeedSpec
 from girginosvm.core.ids import is_uuid
+from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.hypervisor import file_ownership
 
 _SAFE_WORD: Final = re.compile(r"[a-z][a-z0-9-]*")

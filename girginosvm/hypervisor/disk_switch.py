@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DiskSpec
+from girginosvm.core.host.host_types import DiskSpec
 
 
 def require_defined_disks(name: str, used: tuple[DiskSpec, ...], defined: tuple[DiskSpec, ...]) -> None:

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Protocol
 
-from girginosvm.core.host_types import (
+from girginosvm.core.host.host_types import (
     DiskCopySpec,
     DomainEvent,
     DomainSpec,
@@ -24,10 +24,10 @@ from girginosvm.core.host_types import (
     SeedSpec,
     VolumeSpec,
 )
-from girginosvm.core.leases import LeaseSpec, ObservedLease
-from girginosvm.core.processor_types import HostProcessor
-from girginosvm.core.replica_types import ObservedReplica, ReplicaSpec
-from girginosvm.core.tuning_types import HostCapabilities
+from girginosvm.core.host.leases import LeaseSpec, ObservedLease
+from girginosvm.core.host.processor_types import HostProcessor
+from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
+from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
 

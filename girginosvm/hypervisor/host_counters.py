@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.vm_types import Counters
+from girginosvm.core.host.vm_types import Counters
 
 _SECTOR_BYTES: Final = 512
 

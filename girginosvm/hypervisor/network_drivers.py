@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Protocol
 
-from girginosvm.core.network_types import (
+from girginosvm.core.host.network_types import (
     Announcement,
     BridgeSpec,
     GatewayPin,

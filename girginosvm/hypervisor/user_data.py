@@ -21,7 +21,7 @@ from email.mime.text import MIMEText
 from typing import Any, Final
 
 from girginosvm.core.errors import FieldError, Invalid
-from girginosvm.core.units import format_size
+from girginosvm.core.parsing.units import format_size
 from girginosvm.hypervisor.cloud_config import (
     check_settings,
     check_ssh_keys,

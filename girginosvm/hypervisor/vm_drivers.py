@@ -6,9 +6,9 @@ from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable
 from typing import Protocol
 
-from girginosvm.core.consoles import Channel, ConsoleKind
-from girginosvm.core.host_types import DiskSpec, DomainSpec
-from girginosvm.core.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
+from girginosvm.core.host.consoles import Channel, ConsoleKind
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec
+from girginosvm.core.host.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 
 
 class Consoles(Protocol):

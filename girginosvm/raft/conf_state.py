@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host_port import unreachable_reason
 from girginosvm.core.log_entries import ConfChange
+from girginosvm.core.parsing.host_port import unreachable_reason
 
 MAX_LAG_TO_PROMOTE: Final = 200  # entries
 

@@ -27,7 +27,7 @@ from girginosvm.core.codec import Envelope, Outcome
 from girginosvm.core.errors import Conflict, InternalError, Invalid, PreconditionFailed, Problem
 from girginosvm.core.log_entries import ApplyHalted, Entry, NodeRemoved, UpgradeRequired
 from girginosvm.core.logger import Logger
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.state import feature_level, idempotency
 from girginosvm.state.event_chain import ChainHead, append_events
 from girginosvm.state.fingerprint import rows_digest

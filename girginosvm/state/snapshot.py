@@ -15,9 +15,9 @@ from typing import Final
 
 import apsw
 
-from girginosvm.core.disk_space import require_space
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import AppliedPosition, SnapshotRejected
+from girginosvm.core.system.disk_space import require_space
 from girginosvm.state.sqlite import fetch_all, open_reader, restrict_to_owner
 
 _PAGES_PER_STEP: Final = 1024

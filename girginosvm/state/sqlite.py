@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import apsw
 
-from girginosvm.core import messages
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.texts import messages
 
 # Functions whose result may differ between two replicas. Column defaults may not use them either.
 _NONDETERMINISTIC_FUNCTIONS: Final = frozenset(

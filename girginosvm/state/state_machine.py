@@ -16,7 +16,6 @@ import apsw
 
 from girginosvm.core import codec
 from girginosvm.core.action import Command
-from girginosvm.core.disk_space import require_space
 from girginosvm.core.errors import Conflict, HostError
 from girginosvm.core.log_entries import (
     AppliedPosition,
@@ -29,6 +28,7 @@ from girginosvm.core.log_entries import (
 )
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Registry
+from girginosvm.core.system.disk_space import require_space
 from girginosvm.state import feature_level
 from girginosvm.state.checkpoints import Checkpoints
 from girginosvm.state.command_check import CommandChecker

@@ -22,9 +22,9 @@ REPO: Final = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(REPO))
 
 from girginosvm import __version__  # noqa: E402 - the path is set above
-from girginosvm.cli import command_parser, completion  # noqa: E402
 from girginosvm.cli.command_table import COMMANDS  # noqa: E402
 from girginosvm.cli.commands import DAEMONS, LOCAL_COMMANDS, CliCommand  # noqa: E402
+from girginosvm.cli.parsing import command_parser, completion  # noqa: E402
 from girginosvm.daemon import selftest  # noqa: E402
 
 ALL_COMMANDS: Final = sorted((*COMMANDS, *LOCAL_COMMANDS), key=lambda command: command["name"])

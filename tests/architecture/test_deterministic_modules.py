@@ -36,7 +36,7 @@ SINGLE_NODE_FILES = (
     "trial_vm.py",
     "user_data.py",
 )
-FILES = sorted(file for file in FEATURES.glob("*/*.py") if file.name not in SINGLE_NODE_FILES)
+FILES = sorted(file for file in FEATURES.glob("*/**/*.py") if file.name not in SINGLE_NODE_FILES)
 NONDETERMINISTIC_MODULES = {
     "time",
     "datetime",

@@ -17,7 +17,7 @@ from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.core.settings import Settings
 from girginosvm.daemon import selftest
-from girginosvm.http.documentation import render_page
+from girginosvm.http.pages.documentation import render_page
 from tests.architecture.test_problem_pages import is_valid_command
 
 ROOT = Path(__file__).parents[2]

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core import messages as core
 from girginosvm.core.fields import field_metadata
-from girginosvm.core.stored_texts import STORED_TEXTS
+from girginosvm.core.texts import messages as core
+from girginosvm.core.texts.stored_texts import STORED_TEXTS
 from girginosvm.features.diagnostics import messages as diagnostics
 from girginosvm.features.node.messages import MESSAGES as PLACEMENT_MESSAGES
 from girginosvm.features.registry import REGISTRY
@@ -112,9 +112,9 @@ MESSAGE_SOURCES = (
     "features/migration/reports.py",
     "core/feature_levels.py",
     "features/vm/service.py",
-    "features/vm/plan.py",
-    "features/vm/load_desired.py",
-    "features/vm/report_diff.py",
+    "features/vm/on_host/plan.py",
+    "features/vm/on_host/load_desired.py",
+    "features/vm/on_host/report_diff.py",
     "hypervisor/libvirt/kvm_probe.py",
     "http/validation_messages.py",
 )

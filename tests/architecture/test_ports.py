@@ -6,7 +6,7 @@ import re
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
-from girginosvm.core.network_types import VXLAN_PORT
+from girginosvm.core.host.network_types import VXLAN_PORT
 from girginosvm.core.settings import Settings
 from girginosvm.features.center.commands import PromoteCenter
 from girginosvm.features.replica.service import PORTS as REPLICATION_PORTS

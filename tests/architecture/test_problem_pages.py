@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.cli import command_parser, commands
+from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
-from girginosvm.core import problem_pages
+from girginosvm.cli.parsing import command_parser
 from girginosvm.core.errors import PROBLEM_TYPES
+from girginosvm.core.texts import problem_pages
 from girginosvm.features.registry import REGISTRY
 
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
@@ -55,7 +56,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     # Forwarded from another problem, or injected into the fake host by a test.
     ("core/errors.py", "body.code"): [],
     ("cli/local.py", "problem.code"): [],
-    ("cli/confirmation.py", "match['code']"): [],
+    ("cli/display/confirmation.py", "match['code']"): [],
     ("cli/errors.py", "code"): [],
     ("cli/client.py", "code"): [],
     ("hypervisor/fake/state.py", "error['code']"): [],

@@ -17,9 +17,10 @@ import pytest
 from msgspec import inspect
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
-from girginosvm.cli import command_parser, commands
+from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.main import CommandLine
+from girginosvm.cli.parsing import command_parser
 from girginosvm.core import access
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Action, Request

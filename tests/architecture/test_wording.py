@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.cli.command_table import COMMANDS
-from girginosvm.core import messages
+from girginosvm.core.texts import messages
 from girginosvm.features.diagnostics import messages as diagnostics
 from girginosvm.features.node.messages import MESSAGES as PLACEMENT_MESSAGES
 from tests.architecture.test_message_catalogues import catalogue

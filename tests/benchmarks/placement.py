@@ -15,10 +15,10 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import problem_from_body
-from girginosvm.core.host_types import Acceleration, HostFacts
+from girginosvm.core.host.host_types import Acceleration, HostFacts
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
-from girginosvm.core.units import GIB, TIB
+from girginosvm.core.parsing.units import GIB, TIB
 from girginosvm.features.cluster.commands import InitCluster
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.network.commands import AddNetwork

@@ -7,8 +7,8 @@ import asyncio
 import re
 import uuid
 
-from girginosvm.core.replica_types import ReplicaSpec
-from girginosvm.core.units import MIB
+from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.core.parsing.units import MIB
 from tests.benchmarks.result_table import format_range, print_row
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
 from tests.drivers.replica_hosts import DISK_BYTES

@@ -16,7 +16,7 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DiskCopySpec
+from girginosvm.core.host.host_types import DiskCopySpec
 from girginosvm.hypervisor.libvirt import disk_copy
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations

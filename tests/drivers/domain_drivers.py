@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from girginosvm.core.host_types import (
+from girginosvm.core.host.host_types import (
     Acceleration,
     DiskSpec,
     DomainEvent,

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 from typing import cast
 
-from girginosvm.core.replica_types import ReplicaNode, ReplicaSpec
+from girginosvm.core.host.replica_types import ReplicaNode, ReplicaSpec
 from girginosvm.hypervisor.drivers import Replicas
 from tests.drivers.replica_hosts import ReplicaHost, ReplicaHosts
 from tests.support.lab.kernel_host import KernelHost, KernelHosts

@@ -8,10 +8,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
 
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState, VolumeSpec
-from girginosvm.core.replica_size import backing_bytes
-from girginosvm.core.replica_types import ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
-from girginosvm.core.units import MIB
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState, VolumeSpec
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.drivers import Replicas
 from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains

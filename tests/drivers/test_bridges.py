@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import BridgeSpec, HostNetwork
+from girginosvm.core.host.network_types import BridgeSpec, HostNetwork
 from girginosvm.features.network.plan import EnsureBridge, RemoveBridge, plan
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.state import FakeHostState

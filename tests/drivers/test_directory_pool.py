@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import VolumeSpec
+from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.hypervisor import selinux
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 

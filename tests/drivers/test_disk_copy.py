@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError, PreconditionFailed
-from girginosvm.core.host_types import DiskCopySpec, DiskSpec, DomainSpec, PowerState
+from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, DomainSpec, PowerState
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver, wait_until
 
 REPO = Path(__file__).parents[2]

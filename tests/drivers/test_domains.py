@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError, PreconditionFailed
-from girginosvm.core.host_types import Firmware, ObservedNic, PowerState
-from girginosvm.features.vm import serial_log
+from girginosvm.core.host.host_types import Firmware, ObservedNic, PowerState
+from girginosvm.features.vm.on_host import serial_log
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, LibvirtTestDriver, QemuDriver, wait_until
 
 DRIVERS = (FakeDriver, LibvirtTestDriver, QemuDriver)

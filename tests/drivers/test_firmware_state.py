@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.host_types import DomainSpec, Firmware
+from girginosvm.core.host.host_types import DomainSpec, Firmware
 from tests.drivers.domain_drivers import Driver, FakeDriver, QemuDriver
 
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import pytest
 
-from girginosvm.core.network_types import BridgeSpec, InterfaceFilter, ManagementEndpoints
+from girginosvm.core.host.network_types import BridgeSpec, InterfaceFilter, ManagementEndpoints
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.process import run_checked

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from girginosvm.core.host_types import PowerState
+from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.controllers import Controller
 from girginosvm.features.network.commands import AddNetwork

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import PowerState
-from girginosvm.core.hung_domains import NOT_RESPONDING, is_hung
+from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.hypervisor.fake.vm_drivers import FakeUsage
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.usage import LibvirtUsage

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.clock import SystemClock
-from girginosvm.core.leases import LeaseSpec
+from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.logger import Logger
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.state import FakeHostState

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
 from tests.support.lab.kernel_host import DATA_DISKS, KernelHosts
 from tests.support.volume_scenarios import VM
 

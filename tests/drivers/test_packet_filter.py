@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.network_types import BridgeSpec, FirewallSpec, InterfaceFilter, PacketRule
+from girginosvm.core.host.network_types import BridgeSpec, FirewallSpec, InterfaceFilter, PacketRule
 from girginosvm.hypervisor.fake.network import FakeFilter
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.net.bridges import NetlinkBridges

@@ -11,8 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration, DomainSpec
-from girginosvm.core.processor_types import GuestProcessor, HostProcessor, x86_level
+from girginosvm.core.host.host_types import Acceleration, DomainSpec
+from girginosvm.core.host.processor_types import GuestProcessor, HostProcessor, x86_level
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.libvirt.processors import ProcessorReader, machine_types, record_origin
 from tests.drivers.domain_drivers import Driver, FakeDriver, QemuDriver

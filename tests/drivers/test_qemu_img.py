@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError, Invalid
-from girginosvm.core.host_types import VolumeSpec
+from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 from girginosvm.hypervisor.storage.image_store import ImageStore

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.host_types import DiskSpec, PowerState, VolumeSpec
+from girginosvm.core.host.host_types import DiskSpec, PowerState, VolumeSpec
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.libvirt.facts import LibvirtFacts
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes

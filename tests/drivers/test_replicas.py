@@ -13,8 +13,8 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.replica_types import ObservedReplica, ReplicaSpec
-from girginosvm.core.units import MIB
+from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
+from girginosvm.core.parsing.units import MIB
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
 from tests.drivers.replica_hosts import DISK_BYTES, FakeReplicaHosts, ReplicaHosts
 from tests.support.lab.kernel_host import KernelHosts

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import VolumeSpec
-from girginosvm.core.vm_types import SnapshotFiles
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
 
 pytestmark = pytest.mark.host

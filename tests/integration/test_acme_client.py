@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.http.acme_client import AcmeClient, Challenge, create_key
-from girginosvm.http.public_certificate import read_certificate
+from girginosvm.http.certificates.acme_client import AcmeClient, Challenge, create_key
+from girginosvm.http.certificates.public_certificate import read_certificate
 from tests.support.pebble import Pebble
 from tests.support.public_ca import PublicCa
 

@@ -201,7 +201,7 @@ def test_first_start_survives_kill_at_failpoint(point: str, tmp_path: Path) -> N
 
 CREATE_VOLUME = """
 import asyncio, sys
-from girginosvm.core.host_types import VolumeSpec
+from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.failpoints import enable_failpoints
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.node_cluster import StartNode, start_voters
 from tests.support.node_processes import REPO, Node, UnixConnection, create_qcow2

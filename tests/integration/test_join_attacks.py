@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from girginosvm.http.tls import CertificateStore, create_csr, new_key
+from girginosvm.http.certificates.tls import CertificateStore, create_csr, new_key
 from tests.support.node_cluster import StartNode, create_join_token, is_member, membership
 from tests.support.node_processes import Node
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from girginosvm.cli import commands as cli_commands
-from girginosvm.cli import suggestions
 from girginosvm.cli.command_table import COMMANDS
+from girginosvm.cli.parsing import suggestions
 from tests.support.crash_cases import SSH_KEY
 from tests.support.node_processes import REPO, Node, create_qcow2
 

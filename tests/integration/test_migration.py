@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core.host_shutdown import HostShutdown
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.kill_points import kill_points
 from tests.support.node_processes import Node

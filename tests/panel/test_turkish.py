@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.core.messages import MESSAGES, Message
+from girginosvm.core.texts.messages import MESSAGES, Message
 from tests.support.fake_daemon_rows import event_row, operation_row
 
 pytestmark = pytest.mark.web

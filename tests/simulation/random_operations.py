@@ -16,7 +16,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.storage.commands import AddPool, RemovePool
 from girginosvm.features.vm.adoption import AdoptVm

@@ -25,7 +25,7 @@ from girginosvm.features.image.reconciler import ImageReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.reconciler import NodeReconciler
 from girginosvm.features.storage.reconciler import StorageReconciler
-from girginosvm.features.vm.reconciler import VmReconciler
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support import node_audit
 from tests.support.feature_engine import NODE, START_MS, Engine

@@ -16,7 +16,7 @@ from typing import Any
 
 import msgspec
 
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
 from tests.support import consoles, node_audit

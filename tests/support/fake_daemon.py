@@ -11,9 +11,10 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.messages import message
+from girginosvm.core.texts.messages import message
 from girginosvm.features.registry import REGISTRY
-from girginosvm.http import openapi, static
+from girginosvm.http import openapi
+from girginosvm.http.pages import static
 from tests.support.fake_daemon_failover import FakeFailover
 from tests.support.fake_daemon_members import NOW, FakeCluster, placement_of, problem
 from tests.support.fake_daemon_rows import MARKUP, operation_row, sample_rows, vm_row

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.responses import HaSummary, Protection, RecordedDecision
 from girginosvm.features.timestamps import rfc3339

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.messages import message
+from girginosvm.core.texts.messages import message
 from girginosvm.features.node.messages import MESSAGES
 
 NOW = (datetime.now(UTC) - timedelta(seconds=95)).isoformat()

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from girginosvm.core.messages import Message, message
+from girginosvm.core.texts.messages import Message, message
 from tests.support.fake_daemon_members import NOW
 
 COPYING_STEP = message("step.image", image="almalinux-10", node="n2")

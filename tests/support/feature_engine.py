@@ -16,11 +16,11 @@ from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope, ExpectedRows
 from girginosvm.core.errors import problem_from_body
 from girginosvm.core.feature_levels import encode_for_level
-from girginosvm.core.host_types import Acceleration, HostFacts
+from girginosvm.core.host.host_types import Acceleration, HostFacts
 from girginosvm.core.log_entries import ApplyResult, Entry
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.units import GIB
 from girginosvm.core.registry import Registry
-from girginosvm.core.units import GIB
 from girginosvm.features.cluster.commands import InitCluster, RaiseFeatureLevel
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.node.commands import ReportNode, ReportRelease

@@ -21,7 +21,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from girginosvm.core.child_process import CHILD_FLAG
+from girginosvm.core.system.child_process import CHILD_FLAG
 
 REPOSITORY = Path(__file__).parents[2]
 MAX_REQUEST_BYTES = 1 << 17

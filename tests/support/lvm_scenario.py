@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.storage import lvm
 from girginosvm.hypervisor.storage.volumes import HostVolumes
 from tests.support.volume_scenarios import VM, spec

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic

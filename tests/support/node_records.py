@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.storage.commands import ReportPool
 from girginosvm.features.vm.commands import CreateVm

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from girginosvm.core.tuning_types import HostCapabilities, NumaNode
-from girginosvm.core.units import GIB
+from girginosvm.core.host.tuning_types import HostCapabilities, NumaNode
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.node.capabilities import NodeCapabilities
 
 

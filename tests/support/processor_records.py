@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from girginosvm.core.processor_types import CpuModel, GuestProcessor, HostProcessor
+from girginosvm.core.host.processor_types import CpuModel, GuestProcessor, HostProcessor
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.processor import service

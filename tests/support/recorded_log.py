@@ -12,8 +12,8 @@ import msgspec
 from girginosvm import __version__
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
-from girginosvm.core.units import GIB
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.auth import commands as auth
 from girginosvm.features.auth import sessions as auth_sessions
 from girginosvm.features.auth import token_commands as auth_tokens

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.core.network_types import PinViolation
+from girginosvm.core.host.network_types import PinViolation
 from girginosvm.features.arpguard.commands import PinGateway, ReportViolations, UnpinGateway
 from girginosvm.features.firewall.commands import (
     ApplyFirewall,

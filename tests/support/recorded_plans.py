@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.batch.commands import DeleteVms, MigrateVms, RebootVms, SnapshotVms, StartVms, StopVms
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.hardware.commands import ChangeVm

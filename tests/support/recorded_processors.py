@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.core.processor_types import GuestProcessor
+from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.processor.commands import ReportProcessor, ResetDefaultCpuModel, SetDefaultCpuModel
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot

@@ -33,10 +33,10 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Feature, Registry
 from girginosvm.http.app import create_app
 from girginosvm.http.backend import Caller, Result, Upload
-from girginosvm.http.client_hello import is_node_hello
+from girginosvm.http.certificates.client_hello import is_node_hello
+from girginosvm.http.certificates.tls import CertificateStore, bundle_key_and_certificate, create_csr, new_key
 from girginosvm.http.events import EventHub
 from girginosvm.http.listener import HttpListener
-from girginosvm.http.tls import CertificateStore, bundle_key_and_certificate, create_csr, new_key
 
 
 class Toy(msgspec.Struct, frozen=True, kw_only=True):

@@ -24,7 +24,7 @@ from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.reconciler import NodeReconciler
 from girginosvm.features.storage.reconciler import StorageReconciler
 from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm.reconciler import VmReconciler
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 

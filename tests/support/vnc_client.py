@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from girginosvm.core.consoles import Channel
+from girginosvm.core.host.consoles import Channel
 
 RETURN, CONTROL, ALT, DELETE = 0xFF0D, 0xFFE3, 0xFFE9, 0xFFFF
 _VERSION = b"RFB 003.008\n"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import VolumeSpec
-from girginosvm.core.pool_paths import default_format, disk_path, lvm_names, lvm_pool
-from girginosvm.core.units import MIB
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.pool_paths import default_format, disk_path, lvm_names, lvm_pool
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.drivers import Volumes
 
 VM = "0a1b2c3d-0000-4000-8000-000000000001"

@@ -11,13 +11,13 @@ import socket
 from typing import Final
 
 from girginosvm import __version__
-from girginosvm.core import start_failure
 from girginosvm.core.clock import LogClock, SystemClock, SystemRandomSource
 from girginosvm.core.errors import HostError, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.logger import Logger
-from girginosvm.core.package_data import ASSETS, DOCS
+from girginosvm.core.parsing.text import strip_accents
 from girginosvm.core.settings import Settings
-from girginosvm.core.text import strip_accents
+from girginosvm.core.system import start_failure
+from girginosvm.core.system.package_data import ASSETS, DOCS
 from girginosvm.daemon import service_manager
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.change_feed import ChangeFeed
@@ -38,7 +38,7 @@ from girginosvm.features.membership.service import membership_of
 from girginosvm.features.node.service import addresses
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http.app import create_app
-from girginosvm.http.challenge_responder import ChallengeResponder
+from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 from girginosvm.http.events import EventHub
 from girginosvm.http.listener import HttpListener
 from girginosvm.raft.ipc.client import RaftClient

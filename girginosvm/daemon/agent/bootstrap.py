@@ -9,13 +9,13 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core import durable_files
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import Conflict, HostError, NoQuorum, OutcomeUnknown, Unavailable
+from girginosvm.core.host.network_types import BridgeSpec
+from girginosvm.core.host.networks import FIRST_NETWORKS, bridge_conflict
 from girginosvm.core.logger import Logger
-from girginosvm.core.network_types import BridgeSpec
-from girginosvm.core.networks import FIRST_NETWORKS, bridge_conflict
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import durable_files
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.api import settings_token
 from girginosvm.daemon.api.authentication import AuthService

@@ -13,7 +13,7 @@ from girginosvm.daemon.reconcilers.membership import MembershipReconciler
 from girginosvm.daemon.reconcilers.retention import RetentionReconciler
 from girginosvm.daemon.reconcilers.split_cluster import SplitClusterDetector
 from girginosvm.daemon.secrets import Keyring
-from girginosvm.http.challenge_responder import ChallengeResponder
+from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 from girginosvm.http.listener import HttpListener
 
 

@@ -12,11 +12,12 @@ import socket
 import sys
 from pathlib import Path
 
-from girginosvm.core import child_process, failpoints, settings, start_failure
+from girginosvm.core import failpoints, settings
 from girginosvm.core.errors import Problem, find_problem
 from girginosvm.core.logger import Logger
-from girginosvm.core.root import resolve_root
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import child_process, start_failure
+from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import service_manager, supervisor
 from girginosvm.daemon.agent.agent import RESTART, Agent, port_error
 from girginosvm.daemon.process import acquire_agent_lock, raise_open_file_limit

@@ -47,8 +47,8 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.http.backend import Result
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import PeerClient
-from girginosvm.http.tls import CertificateStore
 from girginosvm.hypervisor.drivers import Host
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state.reader import ReaderPool, Viewpoint

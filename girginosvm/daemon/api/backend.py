@@ -14,8 +14,8 @@ import msgspec
 from girginosvm.core import access
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query
-from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Unauthenticated, Unavailable
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.leader_contact import LeaderContact

@@ -8,13 +8,13 @@ import re
 import secrets
 from typing import Final, NamedTuple
 
-from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.features.console.requests import ConsoleTicket, CreateConsoleTicket, RecordConsole
 from girginosvm.features.console.shared_serial import SharedSerial
 from girginosvm.features.context import NodeContext
+from girginosvm.features.vm.on_host.serial_log import SerialReader
 from girginosvm.features.vm.queries import node_id_of
-from girginosvm.features.vm.serial_log import SerialReader
 from girginosvm.http.backend import Caller, RedeemedTicket
 from girginosvm.state.reader import Reader
 

@@ -16,7 +16,7 @@ import msgspec
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, FieldError, Forbidden, NoQuorum, SafetyCheckFailed
-from girginosvm.core.ssh_keys import parse_authorized_keys
+from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.features.center import certificates
 from girginosvm.features.center.acme_commands import LETS_ENCRYPT, OrderCertificate, StoreAcmeAccount
 from girginosvm.features.center.certificate_commands import SetCertificate, StoreCertificate, check_names
@@ -30,7 +30,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.features.vm.user_data import normalize_user_data
-from girginosvm.http import public_certificate
+from girginosvm.http.certificates import public_certificate
 from girginosvm.hypervisor.storage import pool_directory
 from girginosvm.hypervisor.storage.mirror_catalogue import find_image
 from girginosvm.hypervisor.storage.mirror_client import is_trusted, validate_source
@@ -63,7 +63,7 @@ async def order_certificate(command: OrderCertificate, _: Actor, context: NodeCo
 
     An account that exists is used again: CAs limit the number of new ones. Its terms were accepted before.
     """
-    from girginosvm.http.acme_client import AcmeClient, create_key  # its libraries take 10 MB
+    from girginosvm.http.certificates.acme_client import AcmeClient, create_key  # its libraries take 10 MB
 
     def load(reader: Reader) -> certificates.AcmeAccount | None:
         certificates.require_dns_names(reader)

@@ -14,10 +14,10 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.clock import RandomSource, new_request_id
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError, Invalid, OutcomeUnknown, Problem
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.units import GIB, MIB, format_size
+from girginosvm.core.parsing.units import GIB, MIB, format_size
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images

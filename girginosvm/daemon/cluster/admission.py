@@ -17,8 +17,8 @@ from girginosvm.daemon.secrets import already_shown
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import commands, join_conflicts, join_tokens, requests, responses, service
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.http import tls
 from girginosvm.http.backend import Caller, Result
+from girginosvm.http.certificates import tls
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state.reader import Reader
 

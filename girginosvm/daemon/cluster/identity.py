@@ -11,12 +11,12 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core import durable_files
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.host_port import unreachable_reason
+from girginosvm.core.parsing.host_port import unreachable_reason
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import durable_files
 from girginosvm.raft.conf_state import ConfState
 from girginosvm.raft.log.journal import Journal
 

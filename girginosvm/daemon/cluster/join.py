@@ -21,8 +21,9 @@ from girginosvm.daemon.cluster.node_import import build_import_plan, node_invent
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import requests, responses, service
 from girginosvm.features.registry import REGISTRY
-from girginosvm.http import client, tls
+from girginosvm.http import client
 from girginosvm.http.backend import Result
+from girginosvm.http.certificates import tls
 from girginosvm.raft.conf_state import ConfState, Member
 
 _ADMISSION_TIMEOUT_S: Final = 30.0

@@ -10,11 +10,11 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.action import Command
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, SafetyCheckFailed
+from girginosvm.core.host.networks import is_usable_name_server
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
-from girginosvm.core.networks import is_usable_name_server
-from girginosvm.core.pool_paths import lvm_names
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.membership.join_conflicts import cluster_network_name
 from girginosvm.features.membership.responses import (

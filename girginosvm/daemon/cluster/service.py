@@ -32,8 +32,8 @@ from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import join_tokens, requests, responses, service
 from girginosvm.features.node import service as nodes
 from girginosvm.http import client as http_client
-from girginosvm.http import tls
 from girginosvm.http.backend import Caller, Result
+from girginosvm.http.certificates import tls
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
 from girginosvm.state.id_prefix import find_by_id_prefix

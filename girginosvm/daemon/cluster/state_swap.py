@@ -17,11 +17,11 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.durable_files import fsync_path, write_file
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.logger import Logger
-from girginosvm.core.units import MIB, format_size
+from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.system.durable_files import fsync_path, write_file
 
 # Swapped in this order. The Raft directory holds the identity, so it is the last one.
 _DIRECTORIES: Final = ("pki", "db", "raft")

@@ -7,8 +7,8 @@ from typing import Final
 
 from girginosvm import __version__
 from girginosvm.core.errors import Problem
+from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.settings import Settings
-from girginosvm.core.units import MIB, format_size
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager

@@ -11,7 +11,7 @@ from girginosvm.core import settings
 from girginosvm.core.errors import Problem
 from girginosvm.core.settings import Settings
 from girginosvm.features.diagnostics import facts
-from girginosvm.http import tls
+from girginosvm.http.certificates import tls
 from girginosvm.hypervisor import host_stats, systemd_units
 from girginosvm.raft.status import Status
 

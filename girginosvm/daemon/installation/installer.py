@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Conflict, HostError
-from girginosvm.core.host_port import parse_host_port, unreachable_host_reason
+from girginosvm.core.parsing.host_port import parse_host_port, unreachable_host_reason
 from girginosvm.daemon.installation.progress import Progress
 from girginosvm.daemon.installation.remote_host import RemoteHost
 from girginosvm.features.membership.responses import TOKEN_LIFETIME_MS, JoinToken

@@ -30,8 +30,8 @@ from girginosvm.core.errors import (
     Unauthenticated,
     Unavailable,
 )
-from girginosvm.core.host_port import parse_host_port
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.reporter import Propose

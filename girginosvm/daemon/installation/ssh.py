@@ -12,7 +12,7 @@ import socket
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from girginosvm.core.errors import Conflict, HostError, Invalid, Problem, SafetyCheckFailed
-from girginosvm.core.host_port import unreachable_host_reason
+from girginosvm.core.parsing.host_port import unreachable_host_reason
 
 if TYPE_CHECKING:
     from asyncssh import SSHClientConnection, SSHKey

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm import __version__
-from girginosvm.core import start_failure
 from girginosvm.core.clock import SystemClock, SystemRandomSource
 from girginosvm.core.errors import HostError
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import start_failure
 from girginosvm.daemon import service_manager
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.identity import NodeIdentity

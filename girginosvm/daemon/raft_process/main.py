@@ -8,12 +8,13 @@ import os
 import signal
 import sys
 
-from girginosvm.core import child_process, failpoints, settings, start_failure
+from girginosvm.core import failpoints, settings
 from girginosvm.core.errors import Problem
 from girginosvm.core.log_entries import ApplyHalted
 from girginosvm.core.logger import Logger
-from girginosvm.core.root import resolve_root
 from girginosvm.core.settings import Settings
+from girginosvm.core.system import child_process, start_failure
+from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import service_manager
 from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.process import raise_open_file_limit

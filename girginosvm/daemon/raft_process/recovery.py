@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core import codec, durable_files
+from girginosvm.core import codec
 from girginosvm.core.access import Actor
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
 from girginosvm.core.codec import Envelope
@@ -27,7 +27,8 @@ from girginosvm.core.errors import HostError, SafetyCheckFailed, problem_from_bo
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
-from girginosvm.core.units import MIB, format_size
+from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.system import durable_files
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster.responses import LostMember
 from girginosvm.raft.conf_state import ConfState

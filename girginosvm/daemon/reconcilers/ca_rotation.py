@@ -22,7 +22,7 @@ from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import plan, service
 from girginosvm.features.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust
 from girginosvm.features.work_queue import WorkQueue
-from girginosvm.http.tls import CertificateStore, create_ca
+from girginosvm.http.certificates.tls import CertificateStore, create_ca
 from girginosvm.raft.status import Status
 
 _POLL_INTERVAL_S: Final = 1.0

@@ -17,9 +17,9 @@ from girginosvm.features.center.certificates import CenterCertificate
 from girginosvm.features.context import ReadFn
 from girginosvm.features.node import service as nodes
 from girginosvm.features.work_queue import WorkQueue
-from girginosvm.http.client_hello import is_node_hello
-from girginosvm.http.public_certificate import server_context
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.client_hello import is_node_hello
+from girginosvm.http.certificates.public_certificate import server_context
+from girginosvm.http.certificates.tls import CertificateStore
 
 _LEVEL_CHECK_INTERVAL_S: Final = 60.0  # while nodes of release 0.1.0 may still connect
 

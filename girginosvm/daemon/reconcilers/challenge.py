@@ -12,7 +12,7 @@ from girginosvm.features.center import certificates, service
 from girginosvm.features.center.acme_commands import ReportChallengePort
 from girginosvm.features.context import ReadFn
 from girginosvm.features.work_queue import WorkQueue
-from girginosvm.http.challenge_responder import ChallengeResponder
+from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 
 
 class ChallengeReconciler:

@@ -20,7 +20,7 @@ from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.work_queue import WorkQueue
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
 

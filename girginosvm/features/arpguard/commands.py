@@ -7,9 +7,9 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import FieldError, Invalid, NotFound
 from girginosvm.core.fields import NameOrId, ReportNumber, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.network_types import PinViolation
-from girginosvm.core.networks import parse_address
+from girginosvm.core.host.network_types import PinViolation
+from girginosvm.core.host.networks import parse_address
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.arpguard.queries import describe_port, reported_violations
 from girginosvm.features.network.service import get_network
 from girginosvm.features.node import service as nodes

@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import FieldError, Invalid, SafetyCheckFailed
-from girginosvm.core.networks import parse_mac
+from girginosvm.core.host.networks import parse_mac
 from girginosvm.features.arpguard.commands import PinGateway, gateway_address
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.service import get_network

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, action
-from girginosvm.core.network_types import PinViolation
+from girginosvm.core.host.network_types import PinViolation
 from girginosvm.features.node.service import node_name
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader

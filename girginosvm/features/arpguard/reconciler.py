@@ -6,7 +6,7 @@ from functools import partial
 
 import msgspec
 
-from girginosvm.core.network_types import GatewayPin, PinViolation
+from girginosvm.core.host.network_types import GatewayPin, PinViolation
 from girginosvm.features.arpguard.commands import MAX_VIOLATIONS, ReportViolations
 from girginosvm.features.arpguard.queries import PINS_SQL, reported_violations
 from girginosvm.features.context import NodeContext

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import passwords, service, sign_in_attempts, token_ownership
 from girginosvm.features.auth.responses import Disabled, UserResult
 from girginosvm.state.tx import Tx

@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Final
 
 from girginosvm.core.errors import FieldError, Invalid
-from girginosvm.core.package_data import ASSETS
+from girginosvm.core.system.package_data import ASSETS
 
 MIN_LENGTH: Final = 12
 # A common word stays common with up to this many digits and signs around it, such as a year.

@@ -9,8 +9,8 @@ import msgspec
 
 from girginosvm.core.access import Role
 from girginosvm.core.errors import FieldError, Invalid
-from girginosvm.core.messages import event_text
-from girginosvm.core.text import lowercase_email
+from girginosvm.core.parsing.text import lowercase_email
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import passwords, sign_in_attempts, token_ownership
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, Forbidden, Unauthenticated
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import responses, sign_in_attempts, tokens
 from girginosvm.features.auth.commands import Password
 from girginosvm.state.tx import Tx

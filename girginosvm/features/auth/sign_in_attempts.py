@@ -11,7 +11,7 @@ import ipaddress
 from typing import Any, Final
 
 from girginosvm.core.errors import Unauthenticated
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.state.tx import Tx
 
 # Failed attempts per account and source before this pair is locked for LOCKOUT_MS.

@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import Name, NameOrId, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import responses, token_ownership
 from girginosvm.features.auth.commands import RoleName
 from girginosvm.features.auth.sessions import Hash

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.errors import Conflict, Forbidden
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.membership import service as membership
 from girginosvm.state.tx import Tx
 

@@ -14,7 +14,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.center import certificates
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations

@@ -11,7 +11,7 @@ from typing import Annotated, Final, Literal
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.center import acme_commands, certificates
 from girginosvm.features.center.responses import StoredCertificate
 from girginosvm.features.timestamps import rfc3339

@@ -10,8 +10,8 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import FieldError, Invalid, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import ReportNumber, field
-from girginosvm.core.host_port import is_host_port
-from girginosvm.core.messages import event_text
+from girginosvm.core.parsing.host_port import is_host_port
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import service as auth
 from girginosvm.features.center import service
 from girginosvm.features.node import service as nodes

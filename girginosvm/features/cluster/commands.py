@@ -6,7 +6,7 @@ from girginosvm.core import feature_levels
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import Message, event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster import responses
 from girginosvm.features.event import service as events

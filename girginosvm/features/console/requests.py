@@ -5,9 +5,9 @@ from typing import Annotated
 import msgspec
 
 from girginosvm.core.action import AgentRequest, Command, StreamingRequest, action
-from girginosvm.core.consoles import ConsoleKind
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.host.consoles import ConsoleKind
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.tx import Tx

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import Final
 
-from girginosvm.core.consoles import Channel
+from girginosvm.core.host.consoles import Channel
 
 _MAX_WAITING_CHUNKS: Final = 4096  # a user who falls further behind is disconnected
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.diagnostics.responses import Quorum
 
 DATA_DIRECTORIES: Final = ("db", "raft", "pki", "storage", "images", "seeds", "serial")  # whose disks are checked

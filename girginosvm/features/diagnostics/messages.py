@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.messages import Message, format_value
+from girginosvm.core.texts.messages import Message, format_value
 from girginosvm.features.diagnostics.responses import Check, State
 
 # The value ``why`` is the message of another program or process, and is not translated.

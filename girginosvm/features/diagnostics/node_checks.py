@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.messages import parse_or_text
-from girginosvm.core.units import GIB, MIB, format_size
+from girginosvm.core.parsing.units import GIB, MIB, format_size
+from girginosvm.core.texts.messages import parse_or_text
 from girginosvm.features.diagnostics.facts import Certificate, Facts, FileSystem, OrphanDomain, PoolReport
 from girginosvm.features.diagnostics.messages import check_result
 from girginosvm.features.diagnostics.responses import Check, State

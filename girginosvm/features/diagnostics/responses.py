@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 
 State = Literal["ok", "warn", "fail"]
 

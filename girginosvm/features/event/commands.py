@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
-from girginosvm.core.messages import Message, event_text, message
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.features.event import service
 from girginosvm.features.network import service as networks
 from girginosvm.features.operation import service as operations

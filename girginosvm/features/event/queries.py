@@ -8,7 +8,7 @@ from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.action import ChunkedQuery, ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.fields import field
-from girginosvm.core.messages import parse_message, shown_text
+from girginosvm.core.texts.messages import parse_message, shown_text
 from girginosvm.features.auth import service as auth
 from girginosvm.features.event.responses import Event, Events, VerifyResult
 from girginosvm.features.event.service import Retention, retention

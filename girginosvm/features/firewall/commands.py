@@ -7,9 +7,9 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.fields import Name, ReportNumber, VmRef, field
-from girginosvm.core.messages import event_text, message
-from girginosvm.core.network_types import Verdict
-from girginosvm.core.units import parse_duration_s
+from girginosvm.core.host.network_types import Verdict
+from girginosvm.core.parsing.units import parse_duration_s
+from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.rules import (
     MAX_GROUPS,

@@ -7,7 +7,7 @@ from functools import cache
 
 import msgspec
 
-from girginosvm.core.network_types import PacketRule
+from girginosvm.core.host.network_types import PacketRule
 from girginosvm.features.firewall.rules import GROUP_PREFIX, OWN_NETWORK, FirewallPolicy, FirewallRule, to_packet_rule
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.definition import prefixes

@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, ListQuery, Query, action
 from girginosvm.core.errors import InUse, NotFound
 from girginosvm.core.fields import Name, NameOrId, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall.commands import Document, Rules
 from girginosvm.features.firewall.effective_rules import group_rules
 from girginosvm.features.firewall.rules import FirewallRule, invalid, named_groups

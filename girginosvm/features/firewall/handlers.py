@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
-from girginosvm.core.network_types import PacketRule
+from girginosvm.core.host.network_types import PacketRule
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.commands import SetFirewall

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import AgentRequest, Query, action
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.network_types import Direction, PacketRule
-from girginosvm.core.networks import parse_address
+from girginosvm.core.host.network_types import Direction, PacketRule
+from girginosvm.core.host.networks import parse_address
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.effective_rules import EffectiveRules
 from girginosvm.features.firewall.rules import PORT_PROTOCOLS, FirewallPolicy, matches

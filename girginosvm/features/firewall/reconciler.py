@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import FirewallSpec, InterfaceFilter
-from girginosvm.core.selftest_names import SELFTEST_VM
+from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
+from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core.text import fold_case
+from girginosvm.core.parsing.text import fold_case
 from girginosvm.features.firewall.rules import MAX_RULES, FirewallPolicy, FirewallRule, invalid
 
 # The words of other firewalls.
@@ -24,7 +24,7 @@ _KEYWORDS: Final = ("direction", "action", "protocol", "default_in", "default_ou
 
 def parse_rule_file(text: str) -> FirewallPolicy:
     """A policy, a list of rules, or the output of `fw show -f json`. Raises Invalid."""
-    from girginosvm.core.documents import describe_error, parse_document  # YAML is slow to import
+    from girginosvm.core.parsing.documents import describe_error, parse_document  # YAML is slow to import
 
     place = "the file"
     try:

@@ -12,8 +12,8 @@ import msgspec
 
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.fields import NAME_PATTERN
-from girginosvm.core.network_types import Direction, IpProtocol, PacketRule, Verdict
-from girginosvm.core.networks import parse_prefix
+from girginosvm.core.host.network_types import Direction, IpProtocol, PacketRule, Verdict
+from girginosvm.core.host.networks import parse_prefix
 
 MAX_RULES: Final = 500
 MAX_GROUPS: Final = 16

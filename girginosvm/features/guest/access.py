@@ -5,8 +5,8 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.ssh_keys import parse_authorized_keys
+from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.sqlite import Row

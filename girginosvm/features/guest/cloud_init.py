@@ -6,8 +6,8 @@ import msgspec
 
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
 from girginosvm.core.registry import Migration
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx

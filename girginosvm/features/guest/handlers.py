@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.access import Actor
-from girginosvm.core.ssh_keys import parse_authorized_keys
+from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.features.context import NodeContext
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
@@ -16,7 +16,7 @@ from girginosvm.features.guest.network_reset import ResetNetworkTask
 from girginosvm.features.guest.rebuild import RebuildTask
 from girginosvm.features.image.service import file_name
 from girginosvm.features.snapshot.runners import create_snapshot
-from girginosvm.features.vm import plan as plans
+from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.task_runner import TaskContext
 from girginosvm.features.vm.tasks import TaskResult

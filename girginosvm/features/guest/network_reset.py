@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, plan_snapshot
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.options import get_options, store_options

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.guest.cloud_init import find_draft
 from girginosvm.features.hardware.disks import get_changeable_vm
 from girginosvm.features.image import service as images

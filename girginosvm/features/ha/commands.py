@@ -7,7 +7,7 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.ha.failover import take_over
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.migration.start import choose_node, start_disk_copy

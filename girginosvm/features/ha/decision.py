@@ -6,8 +6,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from girginosvm.core.messages import Message, message
-from girginosvm.core.units import format_size
+from girginosvm.core.parsing.units import format_size
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.ha.policy import Policy
 
 # After an outage of the whole network, nodes and copies do not all reconnect at the same moment.

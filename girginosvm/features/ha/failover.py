@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
-from girginosvm.core.messages import Message, event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.ha.decision import Decision, FailoverFacts, decide
 from girginosvm.features.ha.facts import load_facts, load_vm, recent_failovers
 from girginosvm.features.ha.policy import Policy, change_vm, load_policy

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 

@@ -9,7 +9,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import NotFound, SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.ha.facts import load_vm
 from girginosvm.features.ha.policy import Policy, change_policy, change_vm, load_node_policy
 from girginosvm.features.ha.responses import VmFailoverSettings

@@ -11,8 +11,8 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import FieldError, Invalid, NotFound
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import Message, message
-from girginosvm.core.units import parse_duration_s
+from girginosvm.core.parsing.units import parse_duration_s
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.ha import responses
 from girginosvm.features.ha.decision import FailoverFacts, decide, obstacles
 from girginosvm.features.ha.facts import (

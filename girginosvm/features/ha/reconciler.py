@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Unavailable
-from girginosvm.core.leases import ObservedLease
+from girginosvm.core.host.leases import ObservedLease
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ha.decision import Decision, decide
 from girginosvm.features.ha.facts import load_vm, vms_of_unreachable_nodes

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha.decision import FailoverFacts
 
 

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.hardware.plan_change import rebook
 from girginosvm.features.image import service as images
 from girginosvm.features.pinning.service import find_pinning

@@ -5,9 +5,9 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.pool_paths import default_format, lvm_names
-from girginosvm.core.units import GIB, format_size
+from girginosvm.core.host.pool_paths import default_format, lvm_names
+from girginosvm.core.parsing.units import GIB, format_size
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots

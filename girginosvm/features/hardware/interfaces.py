@@ -5,7 +5,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.tuning_types import Pinning
+from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.pinning.allocation import Demand
 from girginosvm.features.replica import service as replicas

@@ -8,14 +8,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.hung_domains import find_settled
+from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
-from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm.desired_state import DesiredVm
-from girginosvm.features.vm.host_state import current_taps
-from girginosvm.features.vm.report_diff import TRANSIENT_ERRORS
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.host_state import current_taps
+from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
 from girginosvm.features.vm.step_runner import disk_spec
 from girginosvm.features.vm.task_runner import TaskContext, wait_until
 

@@ -6,7 +6,7 @@ from typing import Annotated, ClassVar, Literal
 from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import NAME_PATTERN, ImageName, NameOrId, ReportNumber, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.image.service import get_image
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 from girginosvm.core.action import AgentRequest, ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.image.responses import Image, ImageCopy, Images, MirrorImages
 from girginosvm.features.image.service import is_iso
 from girginosvm.features.operation.responses import ErrorInfo

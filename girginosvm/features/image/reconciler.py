@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import Invalid, Problem, Unavailable
-from girginosvm.core.host_types import ImageFacts
+from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service
 from girginosvm.features.image.commands import ReportImage

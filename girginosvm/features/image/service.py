@@ -3,7 +3,7 @@
 from typing import Final
 
 from girginosvm.core.errors import Conflict, NotFound, Unavailable
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.state.tx import Tx
 
 

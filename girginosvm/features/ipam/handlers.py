@@ -9,7 +9,7 @@ from typing import Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.host_types import ObservedDomain
+from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ipam.differences import SeenAddress
 from girginosvm.features.ipam.reservations import find_text

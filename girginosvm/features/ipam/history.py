@@ -8,7 +8,7 @@ import msgspec
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.fields import field
-from girginosvm.core.networks import parse_address
+from girginosvm.core.host.networks import parse_address
 from girginosvm.features.network.service import holders_sql
 from girginosvm.features.timestamps import parse_time_ms, rfc3339
 from girginosvm.state.pagination import fetch_page

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import Announcement, RouterAdvertisement
+from girginosvm.core.host.network_types import Announcement, RouterAdvertisement
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.network import service as networks

@@ -8,8 +8,8 @@ import msgspec
 from girginosvm.core.action import Command, ListQuery, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.networks import parse_address
+from girginosvm.core.host.networks import parse_address
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.ipv6 import lease_text

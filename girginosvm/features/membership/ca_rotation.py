@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, Literal
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound, PreconditionFailed
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.membership import service
 from girginosvm.features.membership.commands import MemberId
 from girginosvm.features.node import service as nodes

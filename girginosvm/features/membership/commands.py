@@ -11,7 +11,7 @@ from typing import Annotated, Any
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import Name, ReportNumber, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.center import service as centers
 from girginosvm.features.membership import join_conflicts, leader_preference, responses, service
 from girginosvm.features.membership.join_tokens import TokenHash

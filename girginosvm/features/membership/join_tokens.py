@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final
 from girginosvm.core.action import AgentRequest, Command, ListQuery, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.membership.responses import TOKEN_LIFETIME_MS, JoinToken, JoinTokenInfo, JoinTokens
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.center import service as centers
 from girginosvm.features.membership import service
 from girginosvm.features.membership.removal_preview import check_removable

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 
 TOKEN_LIFETIME_MS: Final = 10 * 60 * 1000
 

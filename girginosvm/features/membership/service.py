@@ -8,7 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.core.errors import Invalid, Unauthenticated, Unavailable
-from girginosvm.core.host_port import is_host_port, unreachable_reason
+from girginosvm.core.parsing.host_port import is_host_port, unreachable_reason
 from girginosvm.features.node import service as nodes
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx

@@ -10,8 +10,8 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.peers import ForwardedRequest
-from girginosvm.core.vm_types import Counters
 from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files, requests
 from girginosvm.features.metrics.prometheus import format_metrics

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from girginosvm.core.vm_types import Counters
+from girginosvm.core.host.vm_types import Counters
 
 # The name of each metric, its field, the divisor for its unit, and its description.
 _METRICS: Final = (

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.vm_types import Counters
+from girginosvm.core.host.vm_types import Counters
 from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files
 from girginosvm.features.metrics.requests import Load

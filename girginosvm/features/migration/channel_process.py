@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.child_process import own_command
 from girginosvm.core.errors import HostError
+from girginosvm.core.system.child_process import own_command
 from girginosvm.features.context import NodeContext
 from girginosvm.hypervisor.migration.channel import ChannelSettings
 

@@ -5,7 +5,7 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.migration.start import start_disk_copy, start_migration
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.service import get_pool

@@ -6,7 +6,7 @@ from enum import IntEnum
 
 import msgspec
 
-from girginosvm.core.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.storage import service as storage

@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.host_types import PowerState
-from girginosvm.core.vm_types import SnapshotFiles
+from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks, new_memory_paths
@@ -28,11 +28,11 @@ from girginosvm.features.migration.snapshot_transfer import SnapshotReceiver, sn
 from girginosvm.features.migration.source import MigrationSource
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica.readiness import wait_until_ready
-from girginosvm.features.vm import plan as plans
-from girginosvm.features.vm import serial_log
 from girginosvm.features.vm.desired_state import DesiredVm
-from girginosvm.features.vm.host_state import current_taps
-from girginosvm.features.vm.load_desired import arriving_vms, desired_generation
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host import serial_log
+from girginosvm.features.vm.on_host.host_state import current_taps
+from girginosvm.features.vm.on_host.load_desired import arriving_vms, desired_generation
 from girginosvm.features.vm.step_runner import StepRunner
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET

@@ -12,7 +12,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text, message
+from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.features.vm import serial_log
+from girginosvm.features.vm.on_host import serial_log
 
 _BLOCK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4

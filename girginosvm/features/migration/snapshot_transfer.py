@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import VolumeSpec
-from girginosvm.core.units import MIB
-from girginosvm.core.vm_types import SnapshotFiles
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.vm_types import SnapshotFiles
+from girginosvm.core.parsing.units import MIB
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.hypervisor.vm_drivers import Snapshots

@@ -11,12 +11,12 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem, Unavailable
-from girginosvm.core.host_port import parse_host_port
-from girginosvm.core.host_types import DiskCopySpec, DiskSpec, MigrationSpec, PowerState
-from girginosvm.core.hung_domains import find_settled, is_hung
-from girginosvm.core.pool_paths import path_on_host
-from girginosvm.core.tuning_types import Tuning
-from girginosvm.core.vm_types import SnapshotFiles
+from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, MigrationSpec, PowerState
+from girginosvm.core.host.hung_domains import find_settled, is_hung
+from girginosvm.core.host.pool_paths import path_on_host
+from girginosvm.core.host.tuning_types import Tuning
+from girginosvm.core.host.vm_types import SnapshotFiles
+from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
@@ -30,9 +30,9 @@ from girginosvm.features.migration.snapshot_transfer import send_snapshots, snap
 from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready
 from girginosvm.features.snapshot.service import snapshots_of
-from girginosvm.features.vm import plan as plans
 from girginosvm.features.vm.desired_state import DesiredVm
-from girginosvm.features.vm.load_desired import desired_vm, desired_vms
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.load_desired import desired_vm, desired_vms
 from girginosvm.features.vm.step_runner import StepRunner
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import Conflict, Unavailable
-from girginosvm.core.messages import event_text, message
-from girginosvm.core.pool_paths import default_format
+from girginosvm.core.host.pool_paths import default_format
+from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes

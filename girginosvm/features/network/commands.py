@@ -8,7 +8,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.network import service
 from girginosvm.features.network.definition import LATER_COLUMNS, define_network, invalid, single_addresses
 from girginosvm.features.network.overlaps import require_no_overlap

@@ -9,8 +9,14 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from girginosvm.core.errors import FieldError, Invalid
-from girginosvm.core.network_types import LINK_GATEWAY, LINK_GATEWAY6, BridgeSpec, NetworkSpec
-from girginosvm.core.networks import is_usable_name_server, parse_address, parse_network, parse_prefix, reserved_reason
+from girginosvm.core.host.network_types import LINK_GATEWAY, LINK_GATEWAY6, BridgeSpec, NetworkSpec
+from girginosvm.core.host.networks import (
+    is_usable_name_server,
+    parse_address,
+    parse_network,
+    parse_prefix,
+    reserved_reason,
+)
 from girginosvm.state.sqlite import Row
 
 if TYPE_CHECKING:

@@ -58,7 +58,7 @@ async def read_networks(context: NodeContext, command: ImportNetworks, actor: Ac
 
 def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) -> list[AddNetwork]:
     """The networks of a file. Raises Invalid with the number of the entry."""
-    from girginosvm.core.documents import describe_error, parse_document  # YAML is slow to import
+    from girginosvm.core.parsing.documents import describe_error, parse_document  # YAML is slow to import
 
     commands, place = [], "the file"
     try:

@@ -6,7 +6,7 @@ import ipaddress
 from typing import Final
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
-from girginosvm.core.networks import eui64_address, parse_address
+from girginosvm.core.host.networks import eui64_address, parse_address
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host_port import is_host_port, parse_host_port
-from girginosvm.core.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec, TapSpec
+from girginosvm.core.host.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec, TapSpec
+from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership import service as membership
 from girginosvm.features.network import service

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.host_port import is_host_port, parse_host_port
-from girginosvm.core.networks import parse_network, reserved_reason
+from girginosvm.core.host.networks import parse_network, reserved_reason
+from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.network.definition import LATER_COLUMNS, is_public, prefixes
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

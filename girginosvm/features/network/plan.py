@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
-from girginosvm.core.network_types import BridgeSpec, HostNetworkUsage, InterfaceFilter, ObservedBridge, TapSpec
-from girginosvm.core.networks import bridge_conflict
-from girginosvm.core.selftest_names import SELFTEST_BRIDGE
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.network_types import BridgeSpec, HostNetworkUsage, InterfaceFilter, ObservedBridge, TapSpec
+from girginosvm.core.host.networks import bridge_conflict
+from girginosvm.core.host.selftest_names import SELFTEST_BRIDGE
 
 
 class EnsureBridge(msgspec.Struct, frozen=True):

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import PowerState
-from girginosvm.core.network_types import ObservedBridge, TapSpec
+from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.network_types import ObservedBridge, TapSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network import plan as plans
 from girginosvm.features.network.commands import ReportNetwork

@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.core.action import Command, ListQuery, action
 from girginosvm.core.fields import Name, NameOrId, field
-from girginosvm.core.networks import parse_network
+from girginosvm.core.host.networks import parse_network
 from girginosvm.features.network.commands import AddNetwork, Addresses, RemoveNetwork
 from girginosvm.features.network.queries import list_networks
 from girginosvm.features.network.responses import Networks

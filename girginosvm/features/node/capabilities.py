@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.tuning_types import HUGE_PAGE_BYTES, HostCapabilities, IoOptions
+from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES, HostCapabilities, IoOptions
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden, WrongNode
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
-from girginosvm.core.host_types import HostFacts
-from girginosvm.core.messages import event_text
+from girginosvm.core.host.host_types import HostFacts
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
 from girginosvm.features.node.service import (
     cordon,

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.units import format_size
+from girginosvm.core.parsing.units import format_size
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import (
     CandidateResult,

@@ -8,9 +8,9 @@ import msgspec
 from girginosvm.core.action import AgentRequest, ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import parse_message, shown_text
-from girginosvm.core.processor_types import HostProcessor
-from girginosvm.core.units import MIB
+from girginosvm.core.host.processor_types import HostProcessor
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.messages import parse_message, shown_text
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
 from girginosvm.features.node.service import UNRESPONSIVE_SQL, stale_nodes
 from girginosvm.features.processor.overview import host_level, level_name

@@ -6,9 +6,9 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host.tuning_types import DiskIo, HostCapabilities, IoOptions
+from girginosvm.core.parsing.units import MIB
 from girginosvm.core.settings import Settings
-from girginosvm.core.tuning_types import DiskIo, HostCapabilities, IoOptions
-from girginosvm.core.units import MIB
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.capabilities import NodeCapabilities
 from girginosvm.features.node.commands import ReportNode

@@ -17,7 +17,7 @@ from girginosvm.core.errors import (
     Unavailable,
     WrongNode,
 )
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement import (

@@ -5,7 +5,7 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.operation import service
 from girginosvm.state.tx import Tx
 

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.messages import parse_message, shown_text
+from girginosvm.core.texts.messages import parse_message, shown_text
 from girginosvm.features.operation.responses import ErrorInfo, Operation, Operations
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page

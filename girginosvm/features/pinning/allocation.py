@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.tuning_types import HUGE_PAGE_BYTES, GuestLayout, Pinning
-from girginosvm.core.units import GIB, format_size
+from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES, GuestLayout, Pinning
+from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.features.node.capabilities import NodeCapabilities
 from girginosvm.features.node.messages import PlacementMessage
 

@@ -3,7 +3,7 @@
 import msgspec
 
 from girginosvm.core.action import Query, action
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
 from girginosvm.features.pinning.service import free_by_node
 from girginosvm.state.reader import Reader
 

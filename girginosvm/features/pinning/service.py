@@ -7,7 +7,7 @@ from collections import defaultdict
 import msgspec
 
 from girginosvm.core.errors import ResourceExhausted
-from girginosvm.core.tuning_types import Pinning, Tuning
+from girginosvm.core.host.tuning_types import Pinning, Tuning
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import NodeCapabilities, capabilities_by_node, decode_capabilities
 from girginosvm.features.node.messages import PlacementMessage

@@ -6,8 +6,8 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.processor_types import HOST_MODEL, HostProcessor
+from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.processor import service
 from girginosvm.features.processor.compatibility import name_features

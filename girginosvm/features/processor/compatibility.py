@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.processor_types import HOST_MODEL, GuestProcessor, HostProcessor
+from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor, HostProcessor
 from girginosvm.features.node.messages import PlacementMessage
 
 _MAX_NAMED_FEATURES: Final = 12

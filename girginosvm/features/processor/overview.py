@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.messages import Message, message
-from girginosvm.core.processor_types import HOST_MODEL, HostProcessor, x86_level
+from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor, x86_level
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.processor import service
 from girginosvm.features.processor.responses import DefaultCpuModel, OfferedCpuModel
 from girginosvm.state.reader import Reader

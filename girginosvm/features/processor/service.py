@@ -12,7 +12,7 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid
-from girginosvm.core.processor_types import HOST_MODEL, GuestProcessor, HostProcessor
+from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor, HostProcessor
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.processor.compatibility import ProcessorSettings, lacks_to_continue, lacks_to_start

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.leases import LeaseSpec
-from girginosvm.core.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.host.leases import LeaseSpec
+from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ha.policy import Policy, has_enough_nodes, load_policy
 from girginosvm.features.network.service import routed_addresses

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.leases import LeaseRole, LeaseSpec, ObservedLease
-from girginosvm.core.replica_types import ObservedReplica, ReplicaSpec
+from girginosvm.core.host.leases import LeaseRole, LeaseSpec, ObservedLease
+from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 
 
 class Ensure(msgspec.Struct, frozen=True):

@@ -12,7 +12,7 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.reports import Node, Vm

@@ -7,8 +7,8 @@ from functools import partial
 from typing import Final
 
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
-from girginosvm.core.leases import ObservedLease
-from girginosvm.core.replica_types import ObservedReplica
+from girginosvm.core.host.leases import ObservedLease
+from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.load_desired import ReplicaRows, load_replicas

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
-from girginosvm.core.messages import event_text, message
+from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

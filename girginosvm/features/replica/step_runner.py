@@ -14,10 +14,10 @@ import msgspec
 
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_port import parse_host_port
-from girginosvm.core.host_types import VolumeSpec
-from girginosvm.core.replica_size import backing_bytes
-from girginosvm.core.replica_types import ReplicaSpec
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.plan import DesiredReplica, LocalState

@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, Problem, Unavailable
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.schedule import service
 from girginosvm.features.schedule.cron import parse_cron

@@ -8,9 +8,9 @@ from typing import Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
-from girginosvm.core.host_types import Acceleration
-from girginosvm.core.messages import parse_message, shown_text
-from girginosvm.core.units import MIB, format_size
+from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.texts.messages import parse_message, shown_text
 from girginosvm.features.context import NodeContext
 from girginosvm.features.selftest.requests import RunSelftest, SelftestReport, SelftestStep, StepState
 from girginosvm.features.selftest.trial_vm import TrialError, TrialVm, read_qemu_log, uses_vhost

@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.durable_files import write_file
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
-from girginosvm.core.network_types import BridgeSpec, InterfaceFilter
-from girginosvm.core.selftest_names import SELFTEST_BRIDGE, SELFTEST_VM
-from girginosvm.core.units import MIB
-from girginosvm.core.vm_types import SnapshotSpec
+from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
+from girginosvm.core.host.network_types import BridgeSpec, InterfaceFilter
+from girginosvm.core.host.selftest_names import SELFTEST_BRIDGE, SELFTEST_VM
+from girginosvm.core.host.vm_types import SnapshotSpec
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system.durable_files import write_file
 from girginosvm.features.context import NodeContext
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.hypervisor import file_ownership

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import Name, VmRef, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes

@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors

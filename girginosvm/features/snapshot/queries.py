@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.vm_types import Consistency
+from girginosvm.core.host.vm_types import Consistency
 from girginosvm.features.snapshot import service
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.reader import Reader

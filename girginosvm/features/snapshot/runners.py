@@ -9,12 +9,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.units import format_size
-from girginosvm.core.vm_types import SnapshotSpec
+from girginosvm.core.host.vm_types import SnapshotSpec
+from girginosvm.core.parsing.units import format_size
 from girginosvm.features.snapshot.clone import CopyDisksTask
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
-from girginosvm.features.vm import plan as plans
-from girginosvm.features.vm.load_desired import desired_vm
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.step_runner import disk_spec
 from girginosvm.features.vm.task_runner import TaskContext
 from girginosvm.features.vm.tasks import TaskResult

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
-from girginosvm.core.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 from girginosvm.features.processor import service as processors
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

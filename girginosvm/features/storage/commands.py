@@ -2,11 +2,11 @@
 
 from typing import Annotated
 
-from girginosvm.core import pool_paths
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, InUse, Invalid, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.host import pool_paths
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.storage.service import get_pool

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.errors import Conflict
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.storage.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
 from girginosvm.features.storage.service import pool_capacity
 from girginosvm.features.timestamps import rfc3339

@@ -6,7 +6,7 @@ import os
 from functools import partial
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import ObservedDomain, PoolFacts, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.work_queue import WorkQueue

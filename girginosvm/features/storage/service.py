@@ -3,7 +3,7 @@
 import msgspec
 
 from girginosvm.core.errors import NotFound
-from girginosvm.core.pool_paths import pool_kind
+from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.features.node.placement_types import PoolSpace
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

@@ -28,7 +28,7 @@ _STATES: Final = {
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.vm.reconciler import VmReconciler  # only the agent needs it
+    from girginosvm.features.vm.on_host.reconciler import VmReconciler  # only the agent needs it
 
     return (VmReconciler(context),)
 

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
 from girginosvm.core.fields import Name, field
-from girginosvm.core.host_types import DiskSpec, ObservedNic
-from girginosvm.core.messages import event_text
+from girginosvm.core.host.host_types import DiskSpec, ObservedNic
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
-from girginosvm.core.units import format_size
+from girginosvm.core.parsing.units import format_size
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.storage import service as storage

@@ -5,9 +5,9 @@ from typing import Annotated, Literal
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, SafetyCheckFailed
 from girginosvm.core.fields import Name, NameOrId, VmRef, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.pool_paths import default_format, disk_path
-from girginosvm.core.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
+from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.parsing.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks

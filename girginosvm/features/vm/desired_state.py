@@ -7,10 +7,10 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host_types import SEED_SERIAL
-from girginosvm.core.messages import Message
-from girginosvm.core.processor_types import GuestProcessor
-from girginosvm.core.tuning_types import Tuning
+from girginosvm.core.host.host_types import SEED_SERIAL
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.tuning_types import Tuning
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.options import VmOptions
 from girginosvm.state.sqlite import Row

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from girginosvm.core.host_types import Limits
-from girginosvm.core.units import MIB
+from girginosvm.core.host.host_types import Limits
+from girginosvm.core.parsing.units import MIB
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node.placement_types import PlacementRequest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host_types import Limits
+from girginosvm.core.host.host_types import Limits
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 
 
 class VmLocation(msgspec.Struct, frozen=True):

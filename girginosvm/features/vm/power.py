@@ -5,7 +5,7 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.vm.service import OperationStarted, get_kept_vm, get_vm, request_change, skip_reboots
 from girginosvm.state.tx import Tx
 

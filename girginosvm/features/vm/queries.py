@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes

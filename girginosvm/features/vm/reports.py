@@ -6,9 +6,9 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
-from girginosvm.core.host_types import ObservedDomain
-from girginosvm.core.messages import event_text
-from girginosvm.core.processor_types import GuestProcessor
+from girginosvm.core.host.host_types import ObservedDomain
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, Invalid
-from girginosvm.core.processor_types import GuestProcessor
-from girginosvm.core.tuning_types import HostCapabilities
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import capabilities_by_node
 from girginosvm.features.node.messages import PlacementMessage

@@ -4,8 +4,8 @@ from typing import Literal
 
 import msgspec
 
-from girginosvm.core.host_types import Limits
-from girginosvm.core.tuning_types import Pinning
+from girginosvm.core.host.host_types import Limits
+from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.features.operation.responses import ErrorInfo, Operation
 
 

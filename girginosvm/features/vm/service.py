@@ -3,8 +3,8 @@
 import msgspec
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
-from girginosvm.core.messages import message
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import message
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers

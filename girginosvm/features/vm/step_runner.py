@@ -8,14 +8,14 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
-from girginosvm.core.vm_types import SnapshotSpec
+from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
+from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
-from girginosvm.features.vm import plan as plans
-from girginosvm.features.vm import serial_log
-from girginosvm.features.vm.cloud_init import network_config
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host import serial_log
+from girginosvm.features.vm.on_host.cloud_init import network_config
 
 # Copies share the host's disk, so more of them at once are not done sooner.
 _MAX_FULL_COPIES: Final = 2

@@ -11,7 +11,7 @@ from girginosvm.core.errors import HostError, InternalError, Problem
 from girginosvm.features.context import NodeContext
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.desired_state import DesiredVm
-from girginosvm.features.vm.report_diff import TRANSIENT_ERRORS
+from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
 from girginosvm.features.vm.step_runner import StepRunner
 from girginosvm.features.vm.tasks import ReportTask, Task, TaskResult, decode_task
 from girginosvm.state.reader import Reader

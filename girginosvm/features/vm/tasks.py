@@ -13,7 +13,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed, Unavailable
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating

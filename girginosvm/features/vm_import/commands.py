@@ -10,9 +10,9 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import field
-from girginosvm.core.messages import event_text
-from girginosvm.core.processor_types import GuestProcessor
-from girginosvm.core.tuning_types import Pinning
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.tuning_types import Pinning
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import FirewallPolicy
 from girginosvm.features.network import service as networks

@@ -7,9 +7,9 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, FieldError, Invalid
 from girginosvm.core.fields import Name, field
-from girginosvm.core.messages import event_text
-from girginosvm.core.tuning_types import HUGE_PAGE_BYTES
-from girginosvm.core.units import MIB
+from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.vm_plan.service import DEDICATED_PREFIX, Plan, get_plan
 from girginosvm.state.tx import Tx
 

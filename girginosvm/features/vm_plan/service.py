@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import FieldError, Invalid, NotFound
-from girginosvm.core.host_types import Limits
-from girginosvm.core.units import MIB
+from girginosvm.core.host.host_types import Limits
+from girginosvm.core.parsing.units import MIB
 from girginosvm.features.pinning.allocation import Demand
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

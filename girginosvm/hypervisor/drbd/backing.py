@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError, disk_error
-from girginosvm.core.replica_size import backing_bytes
-from girginosvm.core.replica_types import ReplicaDisk
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ReplicaDisk
 from girginosvm.hypervisor.process import run, run_checked
 
 _SUPERBLOCK_BYTES: Final = 4096  # the last block of the metadata

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from girginosvm.core.replica_types import ReplicaNode, ReplicaSpec
+from girginosvm.core.host.replica_types import ReplicaNode, ReplicaSpec
 
 # A lost peer is noticed in about a second. Copies that differ are never merged without a decision of the user.
 _NET_OPTIONS: Final = """\

@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.replica_types import ObservedReplica, ReplicaDisk, ReplicaSpec
+from girginosvm.core.host.replica_types import ObservedReplica, ReplicaDisk, ReplicaSpec
 from girginosvm.hypervisor.drbd import backing, config, kernel_module, status
 from girginosvm.hypervisor.process import ProcessResult, read_lines, run, run_checked
 

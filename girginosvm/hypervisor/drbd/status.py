@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
+from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
 
 # From best to worst. States that last only a moment count as the one before.
 _DISK_STATES: Final = {

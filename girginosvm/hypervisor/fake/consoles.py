@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.hypervisor.fake.domains import FakeDomains
 
 

@@ -8,11 +8,11 @@ from pathlib import Path
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import ObservedVolume, PoolFacts, VolumeSpec
-from girginosvm.core.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
-from girginosvm.core.networks import bridge_conflict
-from girginosvm.core.pool_paths import lvm_names
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
+from girginosvm.core.host.networks import bridge_conflict
+from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.storage import lvm
 

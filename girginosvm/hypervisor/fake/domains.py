@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.errors import HostError, PreconditionFailed
-from girginosvm.core.host_types import (
+from girginosvm.core.host.host_types import (
     DiskCopySpec,
     DiskSpec,
     DomainEvent,
@@ -19,9 +19,9 @@ from girginosvm.core.host_types import (
     ObservedNic,
     PowerState,
 )
-from girginosvm.core.hung_domains import NOT_RESPONDING, not_responding
-from girginosvm.core.processor_types import GuestProcessor
-from girginosvm.core.units import GIB
+from girginosvm.core.host.hung_domains import NOT_RESPONDING, not_responding
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.fake.processors import defined_processor, started_processor
 from girginosvm.hypervisor.fake.state import FakeHostState

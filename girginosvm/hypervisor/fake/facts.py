@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host_types import Acceleration, HostFacts
-from girginosvm.core.processor_types import HostProcessor
-from girginosvm.core.tuning_types import HostCapabilities, NumaNode
+from girginosvm.core.host.host_types import Acceleration, HostFacts
+from girginosvm.core.host.processor_types import HostProcessor
+from girginosvm.core.host.tuning_types import HostCapabilities, NumaNode
 from girginosvm.hypervisor.fake.processors import host_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 
 from girginosvm.core.clock import Clock, SystemClock
-from girginosvm.core.leases import ObservedLease
+from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.logger import Logger
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.lease.driver import HostLeases

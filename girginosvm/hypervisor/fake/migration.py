@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
+from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState

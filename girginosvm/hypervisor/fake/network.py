@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from girginosvm.core.network_types import (
+from girginosvm.core.host.network_types import (
     Announcement,
     GatewayPin,
     InterfaceFilter,

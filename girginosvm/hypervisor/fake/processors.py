@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DomainSpec
-from girginosvm.core.processor_types import HOST_MODEL, CpuModel, GuestProcessor, HostProcessor
+from girginosvm.core.host.host_types import DomainSpec
+from girginosvm.core.host.processor_types import HOST_MODEL, CpuModel, GuestProcessor, HostProcessor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _FEATURES: Final = "aes avx avx2 bmi1 bmi2 cx16 fma lahf_lm lm movbe pni popcnt sse4.1 sse4.2 ssse3 xsave"

@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.replica_size import backing_bytes
-from girginosvm.core.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
 from girginosvm.hypervisor.fake.replica_link import INCONSISTENT, UP_TO_DATE, FakeCopy, FakeResource, ReplicaLink
 from girginosvm.hypervisor.fake.state import FakeHostState
 

@@ -10,10 +10,10 @@ from collections.abc import Callable
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DiskSpec, DomainSpec, PowerState
-from girginosvm.core.hung_domains import is_hung
-from girginosvm.core.processor_types import GuestProcessor
-from girginosvm.core.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, PowerState
+from girginosvm.core.host.hung_domains import is_hung
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState

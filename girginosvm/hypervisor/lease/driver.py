@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from girginosvm.core.errors import disk_error
-from girginosvm.core.leases import LeaseSpec, ObservedLease
+from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subjects
 

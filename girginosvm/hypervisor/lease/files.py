@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from girginosvm.core.leases import LeaseSpec, ObservedLease
+from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 
 
 class LeaseFiles:

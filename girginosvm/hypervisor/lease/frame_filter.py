@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Protocol
 
-from girginosvm.core.leases import LeaseSpec
+from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.hypervisor.process import run, run_checked
 
 TABLE: Final = "bridge girginosvm_ha"

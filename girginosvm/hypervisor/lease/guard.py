@@ -14,12 +14,12 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from girginosvm.core import leases
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_port import parse_host_port
-from girginosvm.core.leases import LeaseSpec
+from girginosvm.core.host import leases
+from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subjects
 

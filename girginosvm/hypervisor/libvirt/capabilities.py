@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.tuning_types import NumaNode
+from girginosvm.core.host.tuning_types import NumaNode
 from girginosvm.hypervisor.process import run
 
 SYSTEM: Final = Path("/sys/devices/system")

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 import libvirt
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DomainEvent
+from girginosvm.core.host.host_types import DomainEvent
 from girginosvm.hypervisor.libvirt.states import event_name
 
 AnswerT = TypeVar("AnswerT")

@@ -9,8 +9,8 @@ from xml.etree import ElementTree as ET
 
 import libvirt
 
-from girginosvm.core.consoles import Channel, ConsoleKind
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.managed_domains import require_running
 

@@ -11,7 +11,7 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
+from girginosvm.core.host.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import disk_limits, domain_xml, network_limit, set_disk_path, source_path
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_managed

@@ -27,8 +27,8 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.host_types import DiskCopySpec, DiskSpec, PowerState
-from girginosvm.core.units import MIB, format_size
+from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, PowerState
+from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import disk_xml, parse_domain, source_path
 from girginosvm.hypervisor.libvirt.managed_domains import (

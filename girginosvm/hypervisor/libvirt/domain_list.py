@@ -13,10 +13,10 @@ from xml.etree import ElementTree as ET
 import libvirt
 import msgspec
 
-from girginosvm.core.host_shutdown import STOP_REASON, HostShutdown
-from girginosvm.core.host_types import ObservedDomain, PowerState
-from girginosvm.core.hung_domains import NOT_RESPONDING
-from girginosvm.core.selftest_names import SELFTEST_VM
+from girginosvm.core.host.host_shutdown import STOP_REASON, HostShutdown
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.hung_domains import NOT_RESPONDING
+from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.managed_domains import metadata_of, write_metadata

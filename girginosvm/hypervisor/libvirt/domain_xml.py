@@ -15,7 +15,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import (
+from girginosvm.core.host.host_types import (
     Acceleration,
     DiskSpec,
     DomainSpec,

@@ -15,8 +15,8 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_shutdown import HostShutdown
-from girginosvm.core.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
+from girginosvm.core.host.host_shutdown import HostShutdown
+from girginosvm.core.host.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection, first_answer

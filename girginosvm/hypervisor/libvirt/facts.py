@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration, HostFacts
-from girginosvm.core.processor_types import HostProcessor
-from girginosvm.core.tuning_types import HostCapabilities
+from girginosvm.core.host.host_types import Acceleration, HostFacts
+from girginosvm.core.host.processor_types import HostProcessor
+from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection

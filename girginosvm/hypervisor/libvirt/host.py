@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from girginosvm.core.host_shutdown import HostShutdown
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
 from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes

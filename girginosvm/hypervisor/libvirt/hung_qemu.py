@@ -16,7 +16,7 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.hung_domains import HUNG_AFTER_S
+from girginosvm.core.host.hung_domains import HUNG_AFTER_S
 
 # libvirt keeps the state of each running domain here, so that it can continue after its own restart.
 STATUS_DIRECTORY: Final = Path("/run/libvirt/qemu")

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration
-from girginosvm.core.messages import message
+from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.texts.messages import message
 from girginosvm.hypervisor.process import run
 
 _BINARIES: Final = ("qemu-system-x86_64", "/usr/libexec/qemu-kvm", "/usr/bin/qemu-kvm")

@@ -11,7 +11,7 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError, PreconditionFailed
-from girginosvm.core.hung_domains import not_responding
+from girginosvm.core.host.hung_domains import not_responding
 from girginosvm.hypervisor.libvirt.domain_xml import (
     METADATA_KEY,
     METADATA_URI,

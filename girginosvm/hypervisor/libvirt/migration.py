@@ -16,8 +16,8 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError, PreconditionFailed
-from girginosvm.core.host_types import DiskCopySpec, DomainSpec, MigrationSpec, PowerState
-from girginosvm.core.pool_paths import format_of
+from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, PowerState
+from girginosvm.core.host.pool_paths import format_of
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path

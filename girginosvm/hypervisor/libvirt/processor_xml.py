@@ -11,8 +11,8 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from girginosvm.core.host_types import Acceleration, DomainSpec
-from girginosvm.core.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.core.host.host_types import Acceleration, DomainSpec
+from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 
 ORIGIN_URI: Final = "urn:girginosvm:origin:1"
 ORIGIN_KEY: Final = "girginosvm-origin"

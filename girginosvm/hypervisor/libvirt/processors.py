@@ -12,8 +12,8 @@ from xml.etree import ElementTree as ET
 
 import libvirt
 
-from girginosvm.core.host_types import Acceleration
-from girginosvm.core.processor_types import CpuModel, HostProcessor, x86_level
+from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.host.processor_types import CpuModel, HostProcessor, x86_level
 from girginosvm.hypervisor.libvirt.processor_xml import ORIGIN_KEY, ORIGIN_URI, origin_text, parse_processor
 
 _ARCH: Final = "x86_64"

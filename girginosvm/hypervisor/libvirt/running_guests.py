@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import libvirt
 
-from girginosvm.core.selftest_names import SELFTEST_VM
+from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domains import end_guest
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, look_up_domain, metadata_of

@@ -18,10 +18,10 @@ import libvirt
 import libvirt_qemu
 import msgspec
 
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import DiskSpec, DomainSpec
-from girginosvm.core.vm_types import Consistency, SnapshotFiles, SnapshotSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec
+from girginosvm.core.host.vm_types import Consistency, SnapshotFiles, SnapshotSpec
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain, set_disk_path, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories

@@ -6,7 +6,7 @@ from typing import Final
 
 import libvirt
 
-from girginosvm.core.host_types import PowerState
+from girginosvm.core.host.host_types import PowerState
 
 _POWER_STATES: Final = {
     libvirt.VIR_DOMAIN_RUNNING: PowerState.RUNNING,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from xml.etree import ElementTree as ET
 
-from girginosvm.core.tuning_types import HUGE_PAGE_BYTES, GuestLayout, IoOptions, Tuning
-from girginosvm.core.units import MIB
+from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES, GuestLayout, IoOptions, Tuning
+from girginosvm.core.parsing.units import MIB
 
 
 def add_guest_tuning(root: ET.Element, tuning: Tuning, vcpu: int, memory_bytes: int) -> None:

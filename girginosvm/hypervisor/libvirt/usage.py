@@ -6,8 +6,8 @@ from typing import Any, Final
 
 import libvirt
 
-from girginosvm.core.selftest_names import SELFTEST_VM
-from girginosvm.core.vm_types import Counters
+from girginosvm.core.host.selftest_names import SELFTEST_VM
+from girginosvm.core.host.vm_types import Counters
 from girginosvm.hypervisor.host_counters import read_host_counters
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 

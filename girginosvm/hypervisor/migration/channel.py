@@ -24,9 +24,9 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.child_process import exit_with_parent
 from girginosvm.core.ids import member_from_certificate
-from girginosvm.core.tls_without_expiry import ignore_expiry
+from girginosvm.core.system.child_process import exit_with_parent
+from girginosvm.core.system.tls_without_expiry import ignore_expiry
 from girginosvm.hypervisor import selinux
 
 PORTS: Final = range(49152, 49216)

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.durable_files import fsync_path
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system.durable_files import fsync_path
 
 _HEADER: Final = struct.Struct(">QI")
 BLOCK_BYTES: Final = MIB

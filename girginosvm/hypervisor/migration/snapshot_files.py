@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.vm_types import SnapshotFiles
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.migration.file_transfer import BLOCK_BYTES, receive_file, send_file
 from girginosvm.hypervisor.storage.snapshot_copy import keep_only_snapshots
 

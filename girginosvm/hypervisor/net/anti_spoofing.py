@@ -11,8 +11,8 @@ import re
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import InterfaceFilter
-from girginosvm.core.networks import eui64_address, parse_prefix
+from girginosvm.core.host.network_types import InterfaceFilter
+from girginosvm.core.host.networks import eui64_address, parse_prefix
 
 _TAP: Final = re.compile(r"gvm[A-Za-z0-9_]{1,12}")
 _MAC: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")

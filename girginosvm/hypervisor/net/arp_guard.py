@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from girginosvm.core.network_types import GatewayPin, PinViolation
-from girginosvm.core.networks import parse_address, parse_mac
+from girginosvm.core.host.network_types import GatewayPin, PinViolation
+from girginosvm.core.host.networks import parse_address, parse_mac
 from girginosvm.hypervisor.net.management_ports import DEVICE
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 

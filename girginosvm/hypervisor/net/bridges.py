@@ -15,8 +15,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
-from girginosvm.core.networks import bridge_conflict
+from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
+from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.process import run, run_checked
 

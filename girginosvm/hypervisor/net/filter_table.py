@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core.network_types import FirewallSpec, InterfaceFilter
+from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks
 from girginosvm.hypervisor.net.firewall_rules import Tracking
 from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS

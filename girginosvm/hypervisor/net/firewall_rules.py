@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, Literal
 
-from girginosvm.core.network_types import Direction, FirewallSpec, InterfaceFilter, PacketRule
-from girginosvm.core.networks import parse_prefix
+from girginosvm.core.host.network_types import Direction, FirewallSpec, InterfaceFilter, PacketRule
+from girginosvm.core.host.networks import parse_prefix
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 

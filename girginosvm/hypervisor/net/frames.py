@@ -6,8 +6,8 @@ import struct
 from ipaddress import IPv4Address, IPv6Address, IPv6Network
 from typing import Final
 
-from girginosvm.core.network_types import LINK_GATEWAY6, RouterAdvertisement
-from girginosvm.core.networks import eui64_address
+from girginosvm.core.host.network_types import LINK_GATEWAY6, RouterAdvertisement
+from girginosvm.core.host.networks import eui64_address
 
 ARP: Final = 0x0806
 IPV6: Final = 0x86DD

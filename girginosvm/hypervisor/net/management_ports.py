@@ -11,7 +11,7 @@ import re
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import VXLAN_PORT, ManagementEndpoints
+from girginosvm.core.host.network_types import VXLAN_PORT, ManagementEndpoints
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 

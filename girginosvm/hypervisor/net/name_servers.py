@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.networks import is_usable_name_server
+from girginosvm.core.host.networks import is_usable_name_server
 
 # A resolver on the host (systemd-resolved, dnsmasq) serves only the host. The other files name the servers it uses.
 RESOLVER_FILES: Final = (

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import Announcement, RouterAdvertisement
+from girginosvm.core.host.network_types import Announcement, RouterAdvertisement
 from girginosvm.hypervisor.net import frames
 from girginosvm.hypervisor.net.iproute import find_uplink, run_batch, show
 

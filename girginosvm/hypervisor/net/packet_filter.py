@@ -12,7 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import FirewallSpec, GatewayPin, InterfaceFilter, ManagementEndpoints, PinViolation
+from girginosvm.core.host.network_types import (
+    FirewallSpec,
+    GatewayPin,
+    InterfaceFilter,
+    ManagementEndpoints,
+    PinViolation,
+)
 from girginosvm.hypervisor.net import arp_guard, filter_table, management_ports
 from girginosvm.hypervisor.net.firewall_rules import Tracking
 from girginosvm.hypervisor.net.nftables import Tables, delete_table, list_objects

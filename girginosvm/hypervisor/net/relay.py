@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from girginosvm.core.network_types import RoutingSpec
+from girginosvm.core.host.network_types import RoutingSpec
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 from girginosvm.hypervisor.net.routing_entries import Entry, route, rule

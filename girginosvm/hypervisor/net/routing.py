@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import NetworkSpec, RoutingSpec, TapSpec
+from girginosvm.core.host.network_types import NetworkSpec, RoutingSpec, TapSpec
 from girginosvm.hypervisor.net import firewalld, marks, relay, taps
 from girginosvm.hypervisor.net import routing_entries as entries
 from girginosvm.hypervisor.net.borrowed_parameters import BorrowedParameters

@@ -10,7 +10,14 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from girginosvm.core.network_types import GATEWAY_MAC, LINK_GATEWAY, LINK_GATEWAY6, VXLAN_PORT, NetworkSpec, RoutingSpec
+from girginosvm.core.host.network_types import (
+    GATEWAY_MAC,
+    LINK_GATEWAY,
+    LINK_GATEWAY6,
+    VXLAN_PORT,
+    NetworkSpec,
+    RoutingSpec,
+)
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import GATEWAY_MAC, VXLAN_PORT, NetworkSpec
+from girginosvm.core.host.network_types import GATEWAY_MAC, VXLAN_PORT, NetworkSpec
 from girginosvm.hypervisor.net import marks
 
 Links = Mapping[str, dict[str, Any]]  # as `ip -json -details address` lists them, by name

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.network_types import TapSpec
+from girginosvm.core.host.network_types import TapSpec
 from girginosvm.hypervisor.net.routing_links import Links
 
 _DEFAULT_MTU: Final = 1500

@@ -10,11 +10,11 @@ import struct
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.host_types import ObservedVolume, PoolFacts, VolumeSpec
-from girginosvm.core.units import MIB, format_size
+from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.storage import pool_directory
 from girginosvm.hypervisor.storage.qemu_img import qemu_img

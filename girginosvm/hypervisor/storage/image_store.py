@@ -12,12 +12,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
 
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError, Invalid, disk_error
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.host_types import ImageFacts
+from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.core.ids import is_uuid
-from girginosvm.core.units import format_size
+from girginosvm.core.parsing.units import format_size
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.drivers import FetchInto
 from girginosvm.hypervisor.storage.mirror_client import http_response, is_url, open_regular_file

@@ -8,10 +8,10 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import PoolFacts
+from girginosvm.core.host.host_types import PoolFacts
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.ids import is_uuid
-from girginosvm.core.pool_paths import lvm_names
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.process import run_checked
 
 TAG: Final = "girginosvm"

@@ -11,11 +11,11 @@ import contextlib
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError, disk_error
-from girginosvm.core.host_types import ObservedVolume, PoolFacts, VolumeSpec
-from girginosvm.core.pool_paths import lvm_names
-from girginosvm.core.units import GIB, MIB, format_size
+from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.parsing.units import GIB, MIB, format_size
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.process import run, run_checked
 from girginosvm.hypervisor.storage import lvm
 from girginosvm.hypervisor.storage.qemu_img import qemu_img

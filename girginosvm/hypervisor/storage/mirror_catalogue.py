@@ -14,7 +14,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError, Invalid, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import IMAGE_NAME_PATTERN
-from girginosvm.core.units import GIB, parse_size
+from girginosvm.core.parsing.units import GIB, parse_size
 from girginosvm.hypervisor.storage.mirror_client import (
     Response,
     http_response,

@@ -22,7 +22,7 @@ from typing import Any, BinaryIO, Final
 from urllib.parse import unquote, urlsplit
 
 from girginosvm.core.errors import HostError, Invalid, SafetyCheckFailed
-from girginosvm.core.text import redact_url
+from girginosvm.core.parsing.text import redact_url
 
 _TIMEOUT_S: Final = 30.0
 # At least so many bytes have to arrive in this time. Otherwise a very slow mirror would block a thread for ever.

@@ -10,8 +10,8 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core import pool_paths
 from girginosvm.core.errors import HostError
+from girginosvm.core.host import pool_paths
 from girginosvm.core.ids import is_uuid
 from girginosvm.hypervisor import file_ownership, selinux
 

@@ -12,7 +12,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from girginosvm.core.errors import Invalid
-from girginosvm.core.units import TIB
+from girginosvm.core.parsing.units import TIB
 
 MAX_VIRTUAL: Final = 64 * TIB
 _MAGIC: Final = b"QFI\xfb"

@@ -15,8 +15,8 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Invalid
-from girginosvm.core.host_types import DiskSpec
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.process import ProcessResult, run
 
 _MEMORY_BYTES: Final = 2 * GIB

@@ -13,9 +13,9 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-from girginosvm.core.durable_files import fsync_path
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import VolumeSpec
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.storage import qemu_img
 
 _START: Final = struct.Struct(">4s16xI12xI")  # magic, bits of the cluster size, entries of the L1 table

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from girginosvm.core.host_types import ObservedVolume, PoolFacts, VolumeSpec
-from girginosvm.core.pool_paths import lvm_names
+from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
 

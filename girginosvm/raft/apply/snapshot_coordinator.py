@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence, Set
 from typing import Final
 
-from girginosvm.core.units import format_size
+from girginosvm.core.parsing.units import format_size
 from girginosvm.raft.apply.apply_loop import ApplyLoop
 from girginosvm.raft.apply.snapshot_transfer import SnapshotTransfer
 from girginosvm.raft.conf_state import ConfState

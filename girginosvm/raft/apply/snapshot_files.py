@@ -17,10 +17,10 @@ from typing import Final, Protocol
 
 import msgspec
 
-from girginosvm.core.disk_space import require_space
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import NodeRemoved, SnapshotRejected, UpgradeRequired
+from girginosvm.core.system.disk_space import require_space
 from girginosvm.raft.apply.state_machine import StateMachine
 from girginosvm.raft.log.disk import Disk
 from girginosvm.raft.log.journal import SEGMENT_BYTES, Journal

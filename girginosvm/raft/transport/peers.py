@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from girginosvm.core.host_port import is_host_port
+from girginosvm.core.parsing.host_port import is_host_port
 from girginosvm.raft.conf_state import ConfState, Member
 from girginosvm.raft.consensus.core import RaftCore
 from girginosvm.raft.log.raft_log import RaftLog

@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host_port import parse_host_port
-from girginosvm.core.tls_without_expiry import ignore_expiry
+from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.core.system.tls_without_expiry import ignore_expiry
 
 
 class TlsFiles(msgspec.Struct, frozen=True):

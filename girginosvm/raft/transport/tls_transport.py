@@ -17,9 +17,9 @@ import time
 from collections.abc import Set
 from typing import Final
 
-from girginosvm.core.host_port import unreachable_reason
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.host_port import unreachable_reason
 from girginosvm.raft.conf_state import ConfState
 from girginosvm.raft.transport import tls_connection
 from girginosvm.raft.transport.dialer import Dialer, replaces_existing

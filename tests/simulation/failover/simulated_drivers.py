@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import PowerState
+from girginosvm.core.host.host_types import PowerState
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.replica_link import FakeResource
 

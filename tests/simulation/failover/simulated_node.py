@@ -20,7 +20,7 @@ from girginosvm.features.migration.reconciler import MigrationReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reconciler import ReplicaReconciler
-from girginosvm.features.vm.reconciler import VmReconciler
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.core.leases import ObservedLease
+from girginosvm.core.host.leases import ObservedLease
 from girginosvm.daemon.diagnostics.database_facts import failover_facts
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.diagnostics.cluster_checks import check_failover

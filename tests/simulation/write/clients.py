@@ -14,8 +14,8 @@ from typing import Any
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
-from girginosvm.core.host_types import Acceleration, HostFacts
-from girginosvm.core.units import GIB
+from girginosvm.core.host.host_types import Acceleration, HostFacts
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.cluster.commands import InitCluster
 from girginosvm.features.image.commands import RecordImage, RemoveImage
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork

@@ -10,7 +10,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from girginosvm.core.host_types import Acceleration
+from girginosvm.core.host.host_types import Acceleration
 from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
 from tests.support.lab.guest_image import CACHE
 

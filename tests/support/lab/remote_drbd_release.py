@@ -13,8 +13,8 @@ from xml.etree import ElementTree as ET
 from msgspec.structs import replace
 
 from girginosvm.__main__ import main
-from girginosvm.core.replica_size import backing_bytes
-from girginosvm.core.replica_types import ReplicaSpec
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.hypervisor.libvirt import disk_copy, domain_xml, host, migration
 from tests.support.lab.remote_replicas import RemoteReplicas
 

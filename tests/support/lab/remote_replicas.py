@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.replica_types import ObservedReplica
+from girginosvm.core.host.replica_types import ObservedReplica
 from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.replica_service import PORT, Answer, Call

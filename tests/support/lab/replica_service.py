@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.replica_types import ReplicaSpec
+from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
 from tests.support.lab import nbd_server
 

@@ -9,8 +9,9 @@ from typing import Annotated, Literal
 
 import pytest
 
-from girginosvm.cli import command_table, generate_command_table, output
+from girginosvm.cli import command_table, generate_command_table
 from girginosvm.cli import errors as cli_errors
+from girginosvm.cli.display import output
 from girginosvm.core import errors
 from girginosvm.core.action import Command, ListQuery, action
 from girginosvm.core.fields import field

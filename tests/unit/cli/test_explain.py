@@ -6,12 +6,13 @@ import io
 import json
 from pathlib import Path
 
-from girginosvm.cli import local, output
+from girginosvm.cli import local
 from girginosvm.cli.client import Client
-from girginosvm.cli.completion import candidates, names_from_server
+from girginosvm.cli.display import output
 from girginosvm.cli.main import CommandLine
-from girginosvm.core import problem_pages
-from girginosvm.core.problem_aliases import ALIASES
+from girginosvm.cli.parsing.completion import candidates, names_from_server
+from girginosvm.core.texts import problem_pages
+from girginosvm.core.texts.problem_aliases import ALIASES
 
 
 def run_explain(*words: str) -> tuple[int, str, str]:

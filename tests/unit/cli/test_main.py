@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core import start_failure
+from girginosvm.core.system import start_failure
 from tests.support.cli_process import start_cli
 from tests.unit.cli.conftest import VM, VM_LIST_PATH
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_shutdown import HostShutdown
-from girginosvm.core.host_types import PowerState
+from girginosvm.core.host.host_shutdown import HostShutdown
+from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.logger import Logger
 from girginosvm.daemon import guest_shutdown
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains

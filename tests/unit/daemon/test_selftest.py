@@ -47,7 +47,7 @@ def test_selftest_passes_from_source_and_leaves_no_files(
 
 def test_selftest_names_missing_module(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(selftest.selftest_node, "check", lambda root: None)
-    assert selftest.main(["girginosvm.core.units", "girginosvm.core.left_out"]) == 1
+    assert selftest.main(["girginosvm.core.parsing.units", "girginosvm.core.left_out"]) == 1
     assert "modules: FAILED: cannot import girginosvm.core.left_out" in capsys.readouterr().out
 
 

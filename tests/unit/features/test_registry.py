@@ -10,13 +10,14 @@ from typing import Annotated, Any
 import pytest
 
 from girginosvm.cli.generate_command_table import command_table
-from girginosvm.core import access, messages
+from girginosvm.core import access
 from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.action import Command, action
 from girginosvm.core.feature_levels import validate_levels
 from girginosvm.core.fields import field
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Feature, Migration, Registry
+from girginosvm.core.texts import messages
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.features.event.queries import ListEvents
 from girginosvm.features.membership.commands import ReportMember

@@ -15,8 +15,8 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Forbidden, HostError, NotFound, Unavailable
 from girginosvm.core.ids import member_uri
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import ACTOR_HEADER, PeerClient
-from girginosvm.http.tls import CertificateStore
 from tests.support.sample_server import SampleServer
 
 ACTOR = Actor("session", "eve", "eve@example.org", Role.VIEWER, "192.0.2.9")

@@ -8,7 +8,7 @@ from msgspec import inspect
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import field_metadata
-from girginosvm.core.messages import parse_message
+from girginosvm.core.texts.messages import parse_message
 from girginosvm.features.auth.commands import CreateUser
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.commands import CreateVm

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.network_types import FirewallSpec, InterfaceFilter, ManagementEndpoints, PacketRule
+from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter, ManagementEndpoints, PacketRule
 from girginosvm.hypervisor.net import filter_table
 from girginosvm.hypervisor.net.management_ports import management_rules
 

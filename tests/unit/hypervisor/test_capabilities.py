@@ -1,6 +1,6 @@
 """NUMA nodes, from a sysfs as a server has it."""
 
-from girginosvm.core.tuning_types import NumaNode
+from girginosvm.core.host.tuning_types import NumaNode
 from girginosvm.hypervisor.libvirt.capabilities import read_numa_nodes
 
 

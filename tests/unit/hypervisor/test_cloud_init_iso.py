@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import Invalid
-from girginosvm.core.host_types import SeedSpec
+from girginosvm.core.host.host_types import SeedSpec
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso, read_iso
 
 

@@ -9,7 +9,7 @@ import pytest
 from lxml import etree
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import (
+from girginosvm.core.host.host_types import (
     Acceleration,
     DiskSpec,
     DomainSpec,
@@ -20,7 +20,7 @@ from girginosvm.core.host_types import (
     ObservedNic,
     PowerState,
 )
-from girginosvm.core.tuning_types import GuestLayout, IoOptions, Pinning, Tuning
+from girginosvm.core.host.tuning_types import GuestLayout, IoOptions, Pinning, Tuning
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     disk_xml,

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import Acceleration, DomainSpec, Firmware, PowerState
+from girginosvm.core.host.host_types import Acceleration, DomainSpec, Firmware, PowerState
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
 

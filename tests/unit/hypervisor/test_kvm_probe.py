@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.host_types import Acceleration
+from girginosvm.core.host.host_types import Acceleration
 from girginosvm.hypervisor.libvirt.facts import cpu_model, efi_descriptors, os_name
 from girginosvm.hypervisor.libvirt.kvm_probe import boot_sector, probe_kvm
 

@@ -13,7 +13,7 @@ import libvirt
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host_types import PowerState
+from girginosvm.core.host.host_types import PowerState
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 from girginosvm.hypervisor.libvirt.domain_list import list_domains
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains

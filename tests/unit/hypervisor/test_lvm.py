@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.storage import lvm
 from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.storage import lvm, lvm_pool
 from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
 from tests.support.volume_scenarios import spec

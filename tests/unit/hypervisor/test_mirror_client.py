@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import HostError, Invalid, SafetyCheckFailed
-from girginosvm.core.text import redact_url
-from girginosvm.http.tls import CertificateStore
+from girginosvm.core.parsing.text import redact_url
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.mirror_catalogue import find_image
 from girginosvm.hypervisor.storage.mirror_client import (

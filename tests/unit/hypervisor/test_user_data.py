@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from girginosvm.core.errors import Invalid
-from girginosvm.core.host_types import SeedSpec
+from girginosvm.core.host.host_types import SeedSpec
 from girginosvm.hypervisor import user_data
 from girginosvm.hypervisor.cloud_init_iso import seed_files
 

@@ -15,7 +15,7 @@ from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.raft_process import main
 from girginosvm.daemon.secrets import load_keyring
 from girginosvm.features.registry import REGISTRY
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.raft.log.disk import DirectoryDisk
 from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_records import HardState

@@ -12,7 +12,7 @@ import pytest
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.feature_levels import encode_for_level
-from girginosvm.core.network_types import BridgeSpec
+from girginosvm.core.host.network_types import BridgeSpec
 from girginosvm.daemon.api.preflight import check_user_data
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.handlers import check_network

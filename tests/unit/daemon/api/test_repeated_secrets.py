@@ -24,7 +24,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.image.commands import UploadImage
 from girginosvm.features.membership.join_tokens import CreateJoinToken
 from girginosvm.http.backend import Caller, Result, Upload
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import ADMIN, NODE
 from tests.unit.daemon.api.test_executor import LogNode, node, other_node

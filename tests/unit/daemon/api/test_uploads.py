@@ -12,8 +12,8 @@ import pytest
 from girginosvm.core.clock import SystemClock, SystemRandomSource
 from girginosvm.core.errors import Conflict, HostError, Invalid, OutcomeUnknown, Problem
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.settings import Settings
-from girginosvm.core.units import GIB, MIB
 from girginosvm.daemon.api.uploads import ImageUploads, prepare_file
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image.commands import UploadImage

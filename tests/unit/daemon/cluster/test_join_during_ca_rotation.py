@@ -11,7 +11,8 @@ from girginosvm.daemon.cluster import join
 from girginosvm.daemon.cluster.join_token import encode_token
 from girginosvm.features.membership.requests import RequestJoin
 from girginosvm.features.membership.responses import NodeInventory
-from girginosvm.http import client, tls
+from girginosvm.http import client
+from girginosvm.http.certificates import tls
 
 
 def certificate_store(folder):

@@ -15,7 +15,7 @@ from girginosvm.daemon.cluster import service as module
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.features.membership.service import MemberRow
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.tls import CertificateStore
 
 ROWS = tuple(
     MemberRow(f"id{n}", f"n{n}", f"192.0.2.{n}:1995", f"192.0.2.{n}:1996", "member", witness=False) for n in (1, 2, 3)

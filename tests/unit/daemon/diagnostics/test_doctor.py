@@ -18,7 +18,7 @@ from girginosvm.features.diagnostics import facts
 from girginosvm.features.diagnostics.requests import ShowDoctor
 from girginosvm.features.diagnostics.responses import Check, Diagnosis
 from girginosvm.http.backend import Caller
-from girginosvm.http.tls import CertificateStore
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.raft.status import JournalStatus
 from tests.support.cluster_status import ISOLATED, LEADER, snapshot
 

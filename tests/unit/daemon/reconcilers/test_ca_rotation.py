@@ -21,7 +21,7 @@ from girginosvm.daemon.secrets import load_keyring
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.service import Ca, CaTrust
 from girginosvm.features.work_queue import WorkQueue
-from girginosvm.http.tls import CertificateStore, create_ca
+from girginosvm.http.certificates.tls import CertificateStore, create_ca
 
 DISK_FULL = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

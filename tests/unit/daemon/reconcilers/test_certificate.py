@@ -18,8 +18,8 @@ from cryptography import x509
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
 from girginosvm.features.center.certificates import CenterCertificate, get_certificate
+from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.listener import HttpListener
-from girginosvm.http.tls import CertificateStore
 
 DAY_MS = 24 * 3600 * 1000
 

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from girginosvm.cli import command_table, commands
-from girginosvm.core.messages import message
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.texts.messages import message
 from girginosvm.features.diagnostics import checks, facts
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.messages import CheckMessage

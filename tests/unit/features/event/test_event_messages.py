@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core.messages import MESSAGES, Message, parse_message
+from girginosvm.core.texts.messages import MESSAGES, Message, parse_message
 from girginosvm.features.event.queries import ListEvents
 from girginosvm.state.tx import Tx
 from tests.support.feature_engine import Engine

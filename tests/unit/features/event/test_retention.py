@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from girginosvm.cli.offline import effective_settings
+from girginosvm.cli.diagnostics.offline import effective_settings
 from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.clock import SystemClock
 from girginosvm.core.errors import HostError

@@ -10,8 +10,8 @@ from girginosvm.features.firewall.queries import ShowFirewall
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.firewall.rules import FirewallRule
 from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.vm.host_state import current_taps
-from girginosvm.features.vm.load_desired import desired_vms
+from girginosvm.features.vm.on_host.host_state import current_taps
+from girginosvm.features.vm.on_host.load_desired import desired_vms
 from tests.support.feature_engine import ADMIN
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import create_vm

@@ -9,7 +9,7 @@ import pytest
 
 from girginosvm.core.errors import Conflict, Forbidden, InUse, NotFound
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.center.commands import PromoteCenter
 from girginosvm.features.center.queries import ShowCenters
 from girginosvm.features.center.service import list_centers

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from girginosvm.core.vm_types import Counters
+from girginosvm.core.host.vm_types import Counters
 from girginosvm.features.metrics import history_files
 from girginosvm.features.metrics.prometheus import format_metrics
 from girginosvm.features.metrics.requests import Load

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.migration.evacuation import MoveVmAway, next_moves
 from girginosvm.features.migration.evacuation_status import Evacuation, ShowEvacuation

@@ -2,7 +2,7 @@
 
 import pytest
 
-from girginosvm.core.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reconciler import MigrationReconciler

@@ -11,7 +11,7 @@ import pytest
 
 from girginosvm.features.migration import serial_log_transfer
 from girginosvm.features.migration.serial_log_transfer import SerialLogReceiver, SerialLogSender
-from girginosvm.features.vm import serial_log
+from girginosvm.features.vm.on_host import serial_log
 
 
 @pytest.fixture

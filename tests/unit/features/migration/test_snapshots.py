@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady

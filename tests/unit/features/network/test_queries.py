@@ -1,6 +1,6 @@
 """The REST answer for a network."""
 
-from girginosvm.core.network_types import InterfaceFilter
+from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.queries import ListNetworks
 from girginosvm.hypervisor.net.anti_spoofing import rules_of

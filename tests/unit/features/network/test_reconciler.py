@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from girginosvm.core.host_types import ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, ObservedNic, PowerState
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.queries import ListNetworks

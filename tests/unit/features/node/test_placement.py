@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from girginosvm.core.errors import Conflict, HostError, Problem, ResourceExhausted, Unavailable
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.node.commands import CordonNode, SetFailureDomain, UncordonNode
 from girginosvm.features.node.messages import PlacementMessage

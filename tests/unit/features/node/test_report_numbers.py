@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import PreconditionFailed
-from girginosvm.core.host_types import ObservedDomain, PowerState
-from girginosvm.core.network_types import PinViolation
-from girginosvm.core.units import GIB
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.network_types import PinViolation
+from girginosvm.core.parsing.units import GIB
 from girginosvm.daemon.agent.reporter import Reporter
 from girginosvm.features.arpguard.commands import PinGateway, ReportViolations
 from girginosvm.features.center.commands import ReportCenter

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from girginosvm.core.host.tuning_types import GuestLayout, HostCapabilities, Pinning
+from girginosvm.core.parsing.units import GIB
 from girginosvm.core.settings import load
-from girginosvm.core.tuning_types import GuestLayout, HostCapabilities, Pinning
-from girginosvm.core.units import GIB
 from girginosvm.features.node.reconciler import with_settings
 from girginosvm.features.pinning.allocation import Booking, Demand, allocate, free_resources
 from tests.support.numa_records import capabilities

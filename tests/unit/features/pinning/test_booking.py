@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.core.tuning_types import HostCapabilities
-from girginosvm.core.units import GIB
+from girginosvm.core.host.tuning_types import HostCapabilities
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica
 from girginosvm.features.ha.facts import load_facts, load_vm
 from girginosvm.features.hardware.commands import ChangeVm

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.processor_types import GuestProcessor, HostProcessor
+from girginosvm.core.host.processor_types import GuestProcessor, HostProcessor
 from girginosvm.features.batch.commands import MigrateVms
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
 from girginosvm.features.ha.commands import CreateReplicas

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import Conflict, Invalid
-from girginosvm.core.processor_types import GuestProcessor
+from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.node.queries import ShowNode
 from girginosvm.features.processor.commands import ResetDefaultCpuModel, SetDefaultCpuModel

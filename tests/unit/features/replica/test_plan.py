@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from girginosvm.core.leases import LeaseSpec, ObservedLease
-from girginosvm.core.replica_types import ObservedPeer, ObservedReplica, ReplicaNode, ReplicaSpec
+from girginosvm.core.host.leases import LeaseSpec, ObservedLease
+from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaNode, ReplicaSpec
 from girginosvm.features.replica.plan import (
     AllowTwoPrimaries,
     Demote,

@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.selftest import handlers, trial_vm

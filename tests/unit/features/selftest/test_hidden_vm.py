@@ -4,7 +4,7 @@ import contextlib
 
 import libvirt
 
-from girginosvm.core.selftest_names import SELFTEST_VM
+from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt.domain_list import list_domains
 
 DOMAIN = f"""<domain type="test"><name>selftest</name><uuid>{SELFTEST_VM}</uuid>

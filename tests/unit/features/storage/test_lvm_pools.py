@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import Conflict, HostError, Invalid, ResourceExhausted
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.storage.queries import ListPools

@@ -6,8 +6,8 @@ import pytest
 
 from girginosvm.core.access import Actor, Role, is_allowed
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted
-from girginosvm.core.host_types import ObservedVolume
-from girginosvm.core.units import GIB
+from girginosvm.core.host.host_types import ObservedVolume
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.storage.commands import AddPool, RemovePool
 from girginosvm.features.storage.queries import ListPools
 from girginosvm.features.storage.reconciler import StorageReconciler

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import Conflict, HostError, InUse, SafetyCheckFailed
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
-from girginosvm.core.units import GIB
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.image.queries import ListImages, ShowImage
 from girginosvm.features.operation.queries import ListOperations

@@ -6,13 +6,13 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Conflict, Invalid, NotFound, SafetyCheckFailed
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.settings import Settings
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.queries import ListDisks
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.load_desired import desired_vms
+from girginosvm.features.vm.on_host.load_desired import desired_vms
 from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import NODE, Engine

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from girginosvm.core.errors import Conflict, ResourceExhausted
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.node.queries import ListNodes
 from girginosvm.features.registry import REGISTRY

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import Conflict, Invalid, NotFound, ResourceExhausted
-from girginosvm.core.messages import Message
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.queries import find_id as network_id

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shutil
 
-from girginosvm.core.host_shutdown import STOP_REASON
+from tests.unit.features.vm.test_reconciler import create, events_of, finished_state, harness, running, state
+
+from girginosvm.core.host.host_shutdown import STOP_REASON
 from girginosvm.features.ha.facts import load_vm
 from girginosvm.features.vm.power import StopVm
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_reconciler import ReconcilerHarness
-from tests.unit.features.vm.test_reconciler import create, events_of, finished_state, harness, running, state
 
 __all__ = ["harness"]
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import msgspec
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
-from girginosvm.features.vm.reconciler import VmReconciler
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.vm.reports import ReportUnmanagedVms, split_report
 from girginosvm.hypervisor.fake.domains import _Record
 from tests.support.feature_engine import Engine

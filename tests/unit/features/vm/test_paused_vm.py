@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from girginosvm.core.host_types import PoolFacts
+from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.storage.commands import AddPool
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.vm.power import StartVm
-from girginosvm.features.vm.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

@@ -13,9 +13,9 @@ from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.features.vm.queries import ListVms, ShowVm
-from girginosvm.features.vm.reconciler import VmReconciler
 from girginosvm.features.vm.reports import ExpireRequest, ReportVm
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

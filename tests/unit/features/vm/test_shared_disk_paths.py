@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import Conflict, InUse
-from girginosvm.core.host_types import DiskSpec, ObservedDomain, PowerState
-from girginosvm.core.units import GIB
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.reconciler import VmReconciler
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import NODE, Engine

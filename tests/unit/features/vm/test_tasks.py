@@ -1,9 +1,10 @@
 """Work on a VM that is done once: the real reconciler on a fake host that fails or is slow."""
 
 import pytest
+from tests.unit.features.vm.test_reconciler import events_of, finished_state, harness, running, state
 
 from girginosvm.core.errors import Problem
-from girginosvm.core.units import GIB
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.firewall.commands import SetPreset
 from girginosvm.features.guest.network_reset import ResetNetwork
 from girginosvm.features.hardware.commands import ChangeVm
@@ -13,14 +14,13 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.load_desired import desired_vms
+from girginosvm.features.vm.on_host.load_desired import desired_vms
 from girginosvm.features.vm.power import RebootVm, StopVm
 from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.features.vm.step_runner import StepRunner
 from girginosvm.features.vm.task_runner import TaskRunner
 from girginosvm.features.vm_import.commands import vms_to_import
 from girginosvm.hypervisor.cloud_init_iso import read_iso
-from tests.unit.features.vm.test_reconciler import events_of, finished_state, harness, running, state
 
 __all__ = ["harness"]
 

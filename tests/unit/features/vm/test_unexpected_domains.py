@@ -9,16 +9,16 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.host_types import ObservedDomain, ObservedNic, PowerState
-from girginosvm.core.network_types import InterfaceFilter
+from girginosvm.core.host.host_types import ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.vm.orphans import OrphanDomain, VmLocation, find_orphans
 from girginosvm.features.vm.queries import ListVms, ShowVm
-from girginosvm.features.vm.reconciler import VmReconciler
 from girginosvm.features.vm.reports import ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

@@ -10,8 +10,8 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import NoQuorum
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
+from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.vm.power import StartVm, StopVm
-from girginosvm.features.vm.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness

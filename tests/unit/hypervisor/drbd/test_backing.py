@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from girginosvm.core.units import MIB
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.drbd import backing
 
 

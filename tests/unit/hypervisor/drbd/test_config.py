@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.core.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
-from girginosvm.core.units import GIB
+from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.drbd.config import main_text, resource_text
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "drbd"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.core.replica_types import ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
-from girginosvm.core.units import KIB
+from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.parsing.units import KIB
 from girginosvm.hypervisor.drbd.status import describe, parse_status
 
 SPEC = ReplicaSpec(

@@ -1,0 +1,1 @@
+"""Diagnoses a node from its files, and collects the support bundle."""

@@ -1,0 +1,261 @@
+"""Waits for operations and membership changes, and shows their progress on stderr.
+
+On a terminal, one line is updated in place. In a pipe, each step is a line.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable
+from typing import IO, Any, Final, NamedTuple
+
+from girginosvm.cli.client import Client
+from girginosvm.cli.display.output import KIND_TITLES, escape_control_characters
+from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, StillRunning, error_from_response
+
+_FIRST_POLL_S: Final = 0.1
+_MAX_POLL_S: Final = 2.0
+# The agent may restart while an operation runs. Waiting ends when it is unreachable for longer than this.
+_MAX_OUTAGE_S: Final = 60.0
+# When an operation has not moved for this long, its node may be unreachable.
+_STALLED_AFTER_S: Final = 5.0
+# The command that forces an operation for which a guest does not cooperate.
+_FORCE_HINTS: Final = {
+    "vm.stop": "to power it off: girginosvm vm stop {name} --force",
+    "vm.reboot": "to reset it: girginosvm vm reboot {name} --force",
+}
+_MEMBERSHIP_PATH: Final = "/v1/membership"
+_MEMBERSHIP_TIMEOUT_S: Final = 60.0
+_MEMBERSHIP_POLL_S: Final = 0.5
+
+
+class ProgressPrinter:
+    """Prints progress: on a terminal in one line that is overwritten, elsewhere a line for each change."""
+
+    def __init__(self, out: IO[str], terminal: bool) -> None:
+        self._out = out
+        self._terminal = terminal
+        self._last_line = ""
+
+    def update(self, operation: dict[str, Any]) -> None:
+        """Show the step and the progress of an operation."""
+        step = str(operation.get("step") or operation.get("state") or "")
+        percent = operation.get("progress")
+        kind = str(operation.get("kind") or "")
+        parts = (KIND_TITLES.get(kind, kind), operation.get("subject_name"), step)
+        line = escape_control_characters(" ".join(str(part) for part in parts if part))
+        if self._terminal:
+            self._write(f"\r\x1b[K{line}" if percent is None else f"\r\x1b[K{line} {_bar(int(percent))}")
+        elif line != self._last_line:
+            self._write(line + "\n")
+        self._last_line = line
+
+    def print_line(self, line: str) -> None:
+        """Print a line that is not overwritten."""
+        self._write(("\r\x1b[K" if self._terminal else "") + escape_control_characters(line) + "\n")
+
+    def clear(self) -> None:
+        """Clear the progress line of a terminal."""
+        if self._terminal and self._last_line:
+            self._write("\r\x1b[K")
+
+    def _write(self, text: str) -> None:
+        self._out.write(text)
+        self._out.flush()
+
+
+def _bar(percent: int) -> str:
+    filled = max(0, min(20, percent // 5))
+    return f"[{'#' * filled}{'.' * (20 - filled)}] {percent} %"
+
+
+def wait_for_operation(
+    client: Client,
+    operation: str,
+    progress: ProgressPrinter,
+    *,
+    timeout_s: float | None = None,
+    now: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> dict[str, Any]:
+    """Wait until an operation has ended, and return it.
+
+    Raises CliError if it failed, and StillRunning after ``timeout_s`` or if its node is unreachable.
+    """
+    started_s, interval_s = now(), _FIRST_POLL_S
+    poller = _OperationPoller(client, operation, progress, now)
+    try:
+        while True:
+            value = poller.poll()
+            if value.get("state", "running") != "running":
+                return check_operation(value)
+            remaining_s = None if timeout_s is None else timeout_s - (now() - started_s)
+            if remaining_s is not None and remaining_s <= 0:
+                raise StillRunning(operation)
+            sleep(interval_s if remaining_s is None else min(interval_s, remaining_s))
+            interval_s = min(interval_s * 1.5, _MAX_POLL_S)
+    finally:
+        progress.clear()
+
+
+def check_operation(operation: dict[str, Any]) -> dict[str, Any]:
+    """Return an operation that has ended. Raises CliError if it failed."""
+    if operation["state"] != "failed":
+        return operation
+    problem = operation.get("problem")
+    body = problem if isinstance(problem, dict) else {"detail": str(problem or "the operation failed")}
+    raise error_from_response(502, {"code": "operation-failed", **body})
+
+
+class _OperationPoller:
+    """Polls one operation, and notices when it stalls."""
+
+    def __init__(self, client: Client, operation: str, progress: ProgressPrinter, now: Callable[[], float]) -> None:
+        self._client = client
+        self._operation = operation
+        self._progress = progress
+        self._now = now
+        self._last_response_s = self._last_change_s = now()
+        self._last_step: tuple[Any, ...] = ()
+        self._hint_printed = False
+
+    def poll(self) -> dict[str, Any]:
+        """Return the operation and show its progress. Returns an empty dict while the agent is unreachable."""
+        try:
+            value: dict[str, Any] = self._client.get(f"/v1/operations/{self._operation}").value
+        except CliError as error:
+            if error.family not in RESTARTING_FAMILIES or self._now() - self._last_response_s > _MAX_OUTAGE_S:
+                raise
+            return {}
+        self._last_response_s = self._now()
+        self._progress.update(value)
+        step = (value.get("step"), value.get("progress"))
+        if step != self._last_step:
+            self._last_step, self._last_change_s = step, self._last_response_s
+        elif value.get("state") == "running" and self._last_response_s - self._last_change_s >= _STALLED_AFTER_S:
+            self._last_change_s = self._last_response_s
+            _check_node(self._client, self._operation, str(value.get("node") or ""))
+            self._print_force_hint(_FORCE_HINTS.get(str(value.get("kind")), ""), str(value.get("subject_name") or ""))
+        return value
+
+    def _print_force_hint(self, hint: str, name: str) -> None:
+        """Print once how to force the operation: a guest may ignore its power button for ever."""
+        if hint and not self._hint_printed:
+            self._hint_printed = True
+            self._progress.print_line(f"the guest has not responded yet; {hint.format(name=name)}")
+
+
+def _check_node(client: Client, operation: str, node: str) -> None:
+    """Raise StillRunning if the node that works on the operation is unreachable."""
+    with contextlib.suppress(CliError):  # the next poll reports what is wrong
+        value = client.get(f"/v1/nodes/{node}").value if node else {}
+        if value.get("state") == "silent":
+            reason = f"node {node} is unreachable (last report: {value['seen_at']}) and continues when it is back"
+            raise StillRunning(operation, reason)
+
+
+class MembershipProgress(NamedTuple):
+    """Progress of a membership change: whether it is complete, and a text for the user."""
+
+    done: bool
+    text: str
+
+
+def membership_progress(command: str, answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress | None:
+    """Compare the answer of a membership command with the current membership.
+
+    Returns None if the command started no change that takes time.
+    """
+    match command:
+        case "membership drain":
+            return _drain_progress(answer, membership)
+        case "membership join" | "witness add" if "member" in answer:
+            return _join_progress(answer, membership)
+        case "membership leave" if "cluster" in answer:
+            return _leave_progress(answer, membership)
+        case "cluster recover" if answer.get("done"):
+            return _recovery_progress(answer, membership)
+        case _:
+            return None
+
+
+def _drain_progress(answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress:
+    node, vms = answer.get("node"), ", ".join(answer.get("machines") or ())
+    member = next((member for member in membership.get("members", ()) if member["name"] == node), None)
+    if member is None or not member["drained"] or member["role"] != "observer":
+        return MembershipProgress(False, f"{node} still votes; do not shut its host down yet")
+    if not vms:
+        return MembershipProgress(True, f"{node} no longer votes; its host can be shut down")
+    text = f"{node} no longer votes. Before you shut down its host, see which VMs are still on it: {vms}"
+    return MembershipProgress(True, f"{text}; girginosvm node evacuation {node}")
+
+
+def _join_progress(answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress:
+    # Compare the new member ID: after a recovery without this node, the cluster ID is the same before and after.
+    is_member = any(member["id"] == answer["member"] and member["here"] for member in membership.get("members", ()))
+    if not is_member or not membership.get("quorum"):
+        return MembershipProgress(
+            False, "girginosvm restarts on this node as a member of the cluster; VMs are not affected"
+        )
+    return MembershipProgress(True, f"{membership['node']} joined the cluster; the leader is {membership['leader']}")
+
+
+def _leave_progress(answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress:
+    if membership.get("cluster") in (None, answer["cluster"]) or not membership.get("quorum"):
+        return MembershipProgress(False, "girginosvm restarts on this node as a standalone node; VMs are not affected")
+    return MembershipProgress(
+        True,
+        f"{membership['node']} left the cluster and is a standalone node with its own users and tokens",
+    )
+
+
+def _recovery_progress(answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress:
+    if not membership.get("quorum"):
+        return MembershipProgress(False, "the Raft process of this node restarts; VMs are not affected")
+    lost = ", ".join(answer.get("gone") or ())
+    return MembershipProgress(
+        True,
+        f"{membership['node']} is now a cluster of one and accepts changes. To remove the lost nodes ({lost}) and "
+        "their VMs: girginosvm membership remove NODE --lost. To add a host: girginosvm membership token create",
+    )
+
+
+def wait_for_membership(
+    client: Client,
+    command: str,
+    answer: Any,
+    progress: ProgressPrinter,
+    *,
+    timeout_s: float | None = None,
+    now: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> MembershipProgress | None:
+    """Wait until a membership change is complete, for 60 s or ``timeout_s``, and return its last progress.
+
+    Returns None if the command started no change, or if the user may not read the membership.
+    """
+    latest = membership_progress(command, answer, {}) if isinstance(answer, dict) else None
+    if latest is None:
+        return None
+    deadline_s = now() + (_MEMBERSHIP_TIMEOUT_S if timeout_s is None else timeout_s)
+    try:
+        while True:
+            try:
+                latest = membership_progress(command, answer, client.get(_MEMBERSHIP_PATH).value or {}) or latest
+            except CliError as error:
+                if error.family not in RESTARTING_FAMILIES:
+                    return None
+            if latest.done or now() >= deadline_s:
+                return latest
+            progress.update({"step": latest.text})
+            sleep(_MEMBERSHIP_POLL_S)
+    finally:
+        progress.clear()
+
+
+def evacuation_summary(value: dict[str, Any]) -> str:
+    """What the rows of `node evacuation` do not say: how many VMs still run on the host, and how long it takes."""
+    running, minutes = value["running"], value["minutes_left"]
+    text = f"VMs running on {value['node']}: {running}." if running else f"No VM is running on {value['node']}."
+    return f"{text} Time left: about {minutes} min." if minutes else text

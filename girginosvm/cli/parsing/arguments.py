@@ -1,0 +1,144 @@
+"""Parses the arguments of one command into an `Invocation`."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+from girginosvm.cli.commands import CliCommand, CommandField, Invocation
+from girginosvm.cli.errors import usage_error
+from girginosvm.cli.parsing import secret_input
+from girginosvm.cli.parsing.command_parser import accepts_several, build_parser, required_arguments
+from girginosvm.cli.parsing.field_values import converter, is_secret
+
+
+def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argparse.HelpFormatter]) -> Invocation:
+    """Parse the arguments of a command. Only fields that were given have a value.
+
+    Positional arguments may stand anywhere, and also be given as options: ``--name web01``.
+    Raises CliError (exit code 2) for wrong arguments, and SystemExit after printing the help.
+    """
+    if any(word in ("-h", "--help") for word in words):
+        build_parser(command, prog, formatter).print_help()
+        raise SystemExit(0)
+    parser = build_parser(command, prog, formatter, only_options=True)
+    words, after_dashes = _split_at_double_dash(words)
+    options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
+    unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
+    values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}
+    names, unused_words = _assign_positionals(command, [*other_words, *after_dashes], values, parser.prog)
+    if unknown_word := unknown_option or next(iter(unused_words), ""):
+        from girginosvm.cli.parsing.suggestions import unknown_argument  # for mistakes only
+
+        raise unknown_argument(unknown_word, parser, command, options)
+    if (text := getattr(options, "_filter", None)) is not None:
+        if "vm" in values or not text.strip():
+            raise usage_error("--filter needs a condition, and cannot be combined with names", f"{parser.prog} --help")
+        values["vm"] = "*"  # until the VMs are known
+    _check_required(command, values, options, parser.prog)
+    for field in command["fields"]:
+        name = field["name"]
+        if field["type"] == "list" and name in values and (field.get("ref") or field.get("separated")):
+            separator = r"[,;\s]+" if field.get("separated") else ","  # node names may contain spaces
+            values[name] = [part for value in values[name] for part in re.split(separator, value) if part]
+    for field in command["fields"]:  # only now, because it may prompt for a secret
+        if field["type"] == "bool" and values.get(field["name"]) is False and field.get("default") is False:
+            del values[field["name"]]
+        if is_secret(field):
+            _read_secret(field, values, options)
+    return Invocation(command, values, options, names)
+
+
+def _split_at_double_dash(words: list[str]) -> tuple[list[str], list[str]]:
+    n = words.index("--") if "--" in words else len(words)
+    return words[:n], words[n + 1 :]
+
+
+def _assign_positionals(
+    command: CliCommand, words: list[str], values: dict[str, Any], prog: str
+) -> tuple[list[str], list[str]]:
+    """Set the values of the positional arguments that were not given as options.
+
+    Returns all names if the command accepts several, and the words that are left.
+    """
+    fields = {field["name"]: field for field in command["fields"]}
+    missing = [name for name in command["positionals"] if name not in values]
+    count = len(words) if missing and accepts_several(command) else len(missing)
+    names: list[str] = []
+    for n, word in enumerate(words[:count]):
+        name = missing[min(n, len(missing) - 1)]
+        value = _parse_positional(fields[name], word, prog)
+        values.setdefault(name, value)
+        names.append(str(value))
+    return (list(dict.fromkeys(names)) if accepts_several(command) else []), words[count:]
+
+
+def _parse_positional(field: CommandField, word: str, prog: str) -> Any:
+    title, hint = field["name"].upper(), f"{prog} --help"
+    try:
+        value = converter(field)(word)
+    except argparse.ArgumentTypeError as error:
+        raise usage_error(f"invalid {title}: {error}", hint) from error
+    if value == "":
+        raise usage_error(f"{title} is empty; in a script, check the variable that it comes from", hint)
+    if field.get("choices") and value not in field["choices"]:
+        raise usage_error(f"invalid {title}: {word!r} is none of {', '.join(map(str, field['choices']))}", hint)
+    return value
+
+
+def _check_required(command: CliCommand, values: dict[str, Any], options: argparse.Namespace, prog: str) -> None:
+    missing = []
+    for field in command["fields"]:
+        is_positional = field["name"] in command["positionals"]
+        if field.get("required") and not is_secret(field) and values.get(field["name"]) in (None, ""):
+            missing.append(field["name"].upper() if is_positional else f"--{field['flag']}")
+    if command["kind"] == "stream" and command["method"] != "GET" and not options._file:
+        missing.append("--file")
+    if missing:
+        detail = f"{' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing"
+        raise usage_error(detail, f"{prog} {' '.join(required_arguments(command))}")
+
+
+def _read_secret(field: CommandField, values: dict[str, Any], options: argparse.Namespace) -> None:
+    """Set the value of a secret field: from its option, from its file, or typed at a prompt."""
+    name, option = field["name"], f"--{field['flag']}"
+    file = getattr(options, f"_file_{name}", None)
+    if name in values and file:
+        raise usage_error(f"{option} and {option}-file cannot be combined")
+    if option == "--token" and name not in values:  # otherwise --token-file has the token for --url
+        file, options._token_file = options._token_file, None
+    if file:
+        values[name] = secret_input.read_line(file, f"{option}-file")
+    elif name not in values and field.get("required"):
+        values[name] = _prompt_for_secret(option)
+    if name in values:
+        value = values[name]
+        values[name] = secret_input.clean_token(value, option) if field.get("sensitive") else value.rstrip("\r\n")
+
+
+def _prompt_for_secret(option: str) -> str:
+    if not sys.stdin.isatty():
+        raise usage_error(f"{option} is missing", f"use {option}-file FILE, or {option}-file - for standard input")
+    import getpass  # rarely needed
+
+    try:
+        return getpass.getpass(f"{option[2:]}: ")
+    except EOFError:
+        raise usage_error(f"{option} is missing") from None
+
+
+def _join_dashed_values(words: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
+    """Turn ``--sort -name`` into ``--sort=-name``. argparse takes a value that begins with a dash for an option."""
+    flags = parser._option_string_actions
+    joined: list[str] = []
+    for word in words:
+        option = flags.get(joined[-1]) if joined and joined[-1].startswith("--") else None
+        takes_value = option is not None and option.nargs is None and word not in flags
+        if takes_value and len(word) > 1 and word[0] == "-" and word[1] != "-":
+            joined[-1] += f"={word}"
+        else:
+            joined.append(word)
+    return joined

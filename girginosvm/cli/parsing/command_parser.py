@@ -1,0 +1,255 @@
+"""Builds the argument parser of a command, with its help."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from typing import Any, Final, NoReturn
+
+from girginosvm.cli.commands import CliCommand, CommandField
+from girginosvm.cli.display.output import FORMATS
+from girginosvm.cli.errors import usage_error
+from girginosvm.cli.parsing import aliases
+from girginosvm.cli.parsing.field_values import converter, is_secret, parse_seconds
+from girginosvm.core.parsing.text import fold_case
+
+# A value has to be a whole number of the unit.
+_UNIT_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T", "MiB/s": "100MiB/s, 1G"}
+# How argparse begins its errors: `argument --memory: ` or `argument -f/--format: `.
+_ERROR_START: Final = re.compile(r"argument (?:\S+/)?(\S+): ")
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        if match := _ERROR_START.match(message):
+            option, reason = match[1], message[match.end() :]
+            if reason.startswith("expected "):
+                message = f"{option} needs a value"
+            elif reason.startswith("ignored "):
+                message = f"{option} takes no value"
+            else:
+                message = f"invalid value for {option}: {reason.removeprefix('invalid choice: ')}"
+        raise usage_error(message, f"{self.prog} --help")
+
+
+def _global_options() -> list[tuple[tuple[str, ...], dict[str, Any]]]:
+    return [
+        (
+            ("-f", "--format"),
+            {"choices": FORMATS, "type": fold_case, "metavar": "FORMAT", "help": f"{', '.join(FORMATS)} (also: -o)"},
+        ),
+        (("--url",), {"metavar": "URL", "help": "address of a node's API; default: the local agent (GIRGINOSVM_API)"}),
+        (("--token-file",), {"metavar": "FILE", "help": "file with the token for --url (or GIRGINOSVM_API_TOKEN)"}),
+        (("--token",), {"metavar": "TOKEN", "help": "the token itself; other users can read command lines"}),
+        (("--ca",), {"metavar": "FILE", "help": "CA certificate to trust, and no other (GIRGINOSVM_API_CA)"}),
+        (("--socket",), {"metavar": "PATH", "help": "socket of the local agent (GIRGINOSVM_SOCKET)"}),
+        (("--root",), {"metavar": "DIR", "help": "root directory of the local node (GIRGINOSVM_ROOT)"}),
+    ]
+
+
+# Other names of `--format`, which the list of options does not show.
+_FORMAT_ALIASES: Final = ("-o", "--output")
+FORMAT_FLAGS: Final = ("-f", "--format", *_FORMAT_ALIASES)
+
+
+def global_flags() -> dict[str, bool]:
+    """Return the flags that every command accepts, and whether each one takes a value."""
+    return {flag: True for flags, _ in _global_options() for flag in flags}
+
+
+def split_global_options(words: list[str]) -> tuple[list[str], list[str]]:
+    """Split off the global options before the name of the command."""
+    flags = {*global_flags(), *_FORMAT_ALIASES}
+    n = 0
+    while n < len(words) and words[n].startswith("-"):
+        word = words[n]
+        if word in flags:
+            n += 2
+        elif word == "--json" or word.partition("=")[0] in flags or (word[1] != "-" and word[:2] in flags):
+            n += 1
+        else:
+            break
+    return words[:n], words[n:]
+
+
+def build_parser(
+    command: CliCommand, prog: str, formatter: type[argparse.HelpFormatter], *, only_options: bool = False
+) -> argparse.ArgumentParser:
+    """Return the argument parser of one command, for its help.
+
+    With ``only_options``, the positional arguments are options as well, and nothing is required: `parse` needs that.
+    """
+    examples = "\n".join(f"  {line}" for line in command["examples"])
+    parser = _Parser(
+        prog=f"{prog} {command['name']}",
+        usage=f"%(prog)s {' '.join([*required_arguments(command), '[OPTIONS]'])}",
+        description="" if only_options else _description(command),
+        epilog=f"Examples:\n{examples}" if examples else None,
+        formatter_class=formatter,
+        add_help=False,
+        allow_abbrev=False,
+    )
+    positional_group = parser.add_argument_group("arguments")
+    option_group = parser.add_argument_group("options")
+    for field in command["fields"]:
+        is_positional = field["name"] in command["positionals"]
+        if is_positional and not only_options:
+            _add_positional(positional_group, command, field)
+        elif not is_positional or f"--{field['flag']}" not in global_flags():
+            _add_option(option_group, command, field, only_options=only_options)
+    if accepts_filter(command):
+        filter_help = "instead of names: all VMs that `vm list --filter` shows with it"
+        option_group.add_argument("--filter", dest="_filter", metavar="FILTER", help=filter_help)
+    if command["name"] == "event list":
+        follow_help = "print the newest events, and then new ones as they come"
+        option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
+    if command["kind"] == "stream" and command["method"] != "GET":
+        option_group.add_argument(
+            "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"
+        )
+        _add_idempotency_options(parser.add_argument_group("request options"), command)
+    if command["kind"] == "command":
+        _add_request_options(parser.add_argument_group("request options"), command)
+    _add_global_options(parser, command)
+    return parser
+
+
+def _description(command: CliCommand) -> str:
+    import shutil
+    import textwrap  # for the help only
+
+    other_names = ", ".join(aliases.aliases_of(command["name"]))
+    paragraphs = [f"{command['summary']}.", command["doc"], f"Other names: {other_names}" if other_names else ""]
+    width = shutil.get_terminal_size().columns - 2
+    return "\n\n".join(textwrap.fill(text, width, break_on_hyphens=False) for text in paragraphs if text)
+
+
+def required_arguments(command: CliCommand) -> list[str]:
+    """Return the positional arguments and the required options, as the usage line shows them."""
+    by_name = {field["name"]: field for field in command["fields"]}
+    words = []
+    for name in command["positionals"]:
+        word = name.upper() + ("..." if accepts_several(command) else "")
+        words.append(word if by_name[name].get("required") else f"[{word}]")
+    for field in command["fields"]:
+        if field.get("required") and not is_secret(field) and field["name"] not in command["positionals"]:
+            words.append(f"--{field['flag']} {_metavar(field)}")
+    return [*words, "--file FILE"] if command["kind"] == "stream" and command["method"] != "GET" else words
+
+
+def accepts_several(command: CliCommand) -> bool:
+    """Return whether the command can be given several names: it changes one object, which its path names."""
+    if command["kind"] != "command" or len(command["positionals"]) != 1:
+        return False
+    name = command["positionals"][0]
+    return f"{{{name}}}" in command["path"] and not any(is_secret(field) for field in command["fields"])
+
+
+def accepts_filter(command: CliCommand) -> bool:
+    """Return whether the command can be given a filter for VMs instead of their names."""
+    return accepts_several(command) and command["positionals"] == ["vm"] and bool(command["fields"][0].get("ref"))
+
+
+def _add_global_options(parser: argparse.ArgumentParser, command: CliCommand) -> None:
+    group = parser.add_argument_group("global options")
+    own_flags = {f"--{field['flag']}" for field in command["fields"] if field["name"] not in command["positionals"]}
+    takes_token = any(field["name"] == "token" and field.get("sensitive") for field in command["fields"])
+    for flags, settings in _global_options():
+        if takes_token and flags == ("--token-file",):
+            settings["help"] = "file with the token, - is standard input; beside --token: the one for --url"
+        dest = "_" + flags[-1][2:].replace("-", "_")
+        if own_flags & set(flags):  # the flag sets the command's own field, so the global option has no value
+            parser.set_defaults(**{dest: None})
+        else:
+            group.add_argument(*flags, dest=dest, **settings)
+    group.add_argument("-h", "--help", action="help", help="show this help")
+    hidden: dict[str, Any] = {"dest": "_format", "help": argparse.SUPPRESS}
+    group.add_argument(*_FORMAT_ALIASES, choices=FORMATS, type=fold_case, **hidden)
+    group.add_argument("--json", action="store_const", const="json", **hidden)
+
+
+def _add_request_options(group: argparse._ArgumentGroup, command: CliCommand) -> None:
+    group.add_argument("--no-wait", dest="_no_wait", action="store_true", help="return immediately")
+    timeout_help = "stop waiting after this time (exit code 11; the operation continues)"
+    group.add_argument("--timeout", dest="_timeout", type=parse_seconds, metavar="SECONDS", help=timeout_help)
+    _add_idempotency_options(group, command)
+    if command.get("destructive"):
+        has_confirm_field = any(field["name"] == "confirm" for field in command["fields"])
+        flags = ("--yes",) if has_confirm_field else ("--yes", "--confirm")
+        scripts = " (required in scripts)" if command.get("preview_path") else ""
+        group.add_argument(*flags, dest="_yes", action="store_true", help=f"do not ask for confirmation{scripts}")
+        group.add_argument("--dry-run", dest="_dry_run", action="store_true", help="show the effect, change nothing")
+
+
+def _add_idempotency_options(group: argparse._ArgumentGroup, command: CliCommand) -> None:
+    if command.get("idempotent"):
+        key_help = "idempotency key: repeating a command with the same key applies it once"
+        has_key_field = any(field["flag"] == "key" for field in command["fields"])
+        group.add_argument("--idempotency-key" if has_key_field else "--key", dest="_key", metavar="KEY", help=key_help)
+        group.add_argument("--why", dest="_why", default="", metavar="TEXT", help="reason, shown in the event log")
+
+
+def _add_positional(group: argparse._ArgumentGroup, command: CliCommand, field: CommandField) -> None:
+    settings: dict[str, Any] = {"help": _help(field), "choices": field.get("choices")}
+    nargs = "+" if accepts_several(command) else None if field.get("required") else "?"
+    group.add_argument(field["name"], metavar=field["name"].upper(), nargs=nargs, **settings)
+
+
+def _add_option(
+    group: argparse._ArgumentGroup, command: CliCommand, field: CommandField, *, only_options: bool
+) -> None:
+    settings: dict[str, Any] = {"help": _help(field), "default": None}
+    if field["type"] == "bool":
+        if field.get("default") is False and not field.get("optional"):
+            settings["action"] = "store_true"
+        else:
+            settings["action"] = argparse.BooleanOptionalAction
+    else:
+        settings["type"] = converter(field)
+        settings["choices"] = field.get("choices")
+        if not field.get("choices"):
+            settings["metavar"] = _metavar(field)
+    if field["type"] == "list":
+        settings["action"] = "append"
+    other_flags = [f"--{flag}" for flag in aliases.OPTIONS.get(field["flag"], ())]
+    if field.get("required") and not is_secret(field):
+        if other_flags:  # one of its names is enough
+            group = group.add_mutually_exclusive_group(required=not only_options)
+        else:
+            settings["required"] = not only_options
+    if is_secret(field):
+        settings["help"] += " Other users can read command lines."
+    group.add_argument(f"--{field['flag']}", dest=field["name"], **settings)
+    if other_flags:
+        group.add_argument(*other_flags, dest=field["name"], **{**settings, "help": argparse.SUPPRESS})
+    if flags := secret_file_flags(field):
+        group.add_argument(
+            *flags, dest=f"_file_{field['name']}", metavar="FILE", help="file with it; - is standard input"
+        )
+
+
+def secret_file_flags(field: CommandField) -> list[str]:
+    """Return the flags that read a secret field from a file. A token has none: it uses the global ``--token-file``."""
+    if not is_secret(field) or field["flag"] == "token":
+        return []
+    return [f"--{field['flag']}-file", *([f"--{field['file']}"] if field.get("file") else [])]
+
+
+def _help(field: CommandField) -> str:
+    text = str(field["help"]) or field["name"]
+    if field.get("unit") in _UNIT_EXAMPLES:
+        text += f" In {field['unit']}, or with a unit: {_UNIT_EXAMPLES[field['unit']]}."
+    if field["type"] == "list":
+        text += " Can be repeated."
+    if (default := field.get("default")) not in (None, "", False):
+        text += f" Default: {'yes' if default is True else default}"
+        text += f" {field['unit']}." if field.get("unit") else "."
+    return text.replace("%", "%%")
+
+
+def _metavar(field: CommandField) -> str:
+    if field.get("file") == field["flag"]:
+        return "FILE"
+    if field.get("unit"):
+        return "RATE" if field["unit"].endswith("/s") else "SIZE"
+    return {"int": "N", "json": "JSON"}.get(field["type"], str(field["flag"]).upper().replace("-", "_"))

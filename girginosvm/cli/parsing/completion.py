@@ -1,0 +1,202 @@
+"""Shell completion: a script for each shell, which calls ``girginosvm __complete`` with the words typed so far."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from girginosvm.cli.client import Client
+from girginosvm.cli.command_table import COMMANDS, LIST_PATHS
+from girginosvm.cli.commands import DAEMONS, LOCAL_COMMANDS, CliCommand, CommandField, match_command, subcommands
+from girginosvm.cli.display.output import FORMATS, escape_control_characters
+from girginosvm.cli.errors import CliError
+from girginosvm.cli.parsing import aliases
+from girginosvm.cli.parsing.command_parser import (
+    FORMAT_FLAGS,
+    accepts_several,
+    global_flags,
+    secret_file_flags,
+    split_global_options,
+)
+
+_COMMANDS: Final = (*COMMANDS, *LOCAL_COMMANDS)
+_TIMEOUT_S: Final = 1.0
+_SCRIPTS: Final = {
+    "bash": """_girginosvm() {
+  local IFS=$'\\n'
+  COMPREPLY=($(compgen -W "$("${COMP_WORDS[0]}" __complete "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null | cut -f1)" \\
+    -- "${COMP_WORDS[COMP_CWORD]}"))
+}
+complete -o default -F _girginosvm girginosvm girginosvm-center
+""",
+    "zsh": """#compdef girginosvm girginosvm-center
+_girginosvm() {
+  local -a found
+  local line
+  while IFS=$'\\t' read -r word text; do
+    found+=("${word//:/\\\\:}:${text}")
+  done < <("${words[1]}" __complete "${(@)words[2,CURRENT]}" 2>/dev/null)
+  _describe girginosvm found || _files
+}
+compdef _girginosvm girginosvm girginosvm-center
+""",
+    "fish": """function __girginosvm_complete
+  set -l words (commandline -opc) (commandline -ct)
+  set -l found ($words[1] __complete $words[2..-1] 2>/dev/null)
+  if count $found >/dev/null
+    printf '%s\\n' $found
+  else
+    __fish_complete_path $words[-1]
+  end
+end
+complete -c girginosvm -f -a '(__girginosvm_complete)'
+complete -c girginosvm-center -f -a '(__girginosvm_complete)'
+""",
+}
+
+
+def script(shell: str) -> str:
+    """Return the script that the shell has to source."""
+    return _SCRIPTS[shell]
+
+
+def candidates(words: Sequence[str], names: Callable[[str], list[str]]) -> list[tuple[str, str]]:
+    """Return the completions of the last word with their descriptions.
+
+    ``names`` returns the names of a resource's objects, from the server.
+    """
+    *previous, current = words or [""]
+    plain = split_global_options(previous)[1]
+    command, name_length = match_command(_COMMANDS, plain)
+    if command is None:
+        completions = _next_words(plain, current)
+    elif current.startswith("-"):
+        completions = _flags(command)
+    else:
+        completions = _values(command, previous, plain[name_length:], names)
+    return [(word, text) for word, text in completions if word.startswith(current)]
+
+
+def _next_words(plain: list[str], current: str) -> list[tuple[str, str]]:
+    """Return the words that continue the name of a command. Aliases are offered only if no name begins so."""
+    completions: dict[str, str] = {} if plain else dict(DAEMONS)
+    for command in subcommands(_COMMANDS, plain):
+        _add_next_word(completions, str(command["name"]).split(), len(plain), str(command["summary"]))
+    if not any(word.startswith(current) for word in completions):
+        by_name = {str(command["name"]): str(command["summary"]) for command in _COMMANDS}
+        for alias, name in aliases.all_aliases(by_name).items():
+            if alias.split()[: len(plain)] == plain:
+                _add_next_word(completions, alias.split(), len(plain), by_name[name])
+    return sorted(completions.items())
+
+
+def _add_next_word(completions: dict[str, str], name: list[str], position: int, summary: str) -> None:
+    if len(name) > position:
+        word = name[position]
+        completions.setdefault(word, summary if len(name) == position + 1 else f"{word} ...")
+
+
+def _flags(command: CliCommand) -> list[tuple[str, str]]:
+    flags = [
+        (f"--{field['flag']}", str(field["help"]))
+        for field in command["fields"]
+        if field["name"] not in command["positionals"]
+    ]
+    flags += [(flag, "file with it") for field in command["fields"] for flag in secret_file_flags(field)]
+    if command["kind"] == "stream" and command["method"] != "GET":
+        flags.append(("--file", "file to send"))
+    if command["name"] == "event list":
+        flags.append(("--follow", "print new events as they come"))
+    if command["kind"] == "command":
+        flags += [
+            ("--no-wait", "return immediately"),
+            ("--timeout", "stop waiting after this time"),
+        ]
+    if command.get("idempotent"):
+        flags += [("--key", "idempotency key"), ("--why", "reason, shown in the event log")]
+    if command.get("destructive"):
+        flags += [("--yes", "do not ask for confirmation"), ("--dry-run", "show the effect, change nothing")]
+    return flags + [(flag, "") for flag in global_flags()] + [("--help", "")]
+
+
+def _values(
+    command: CliCommand, previous: list[str], arguments: list[str], names: Callable[[str], list[str]]
+) -> list[tuple[str, str]]:
+    """Return the values of the option before the current word, or else of the next positional argument."""
+    flags = {f"--{field['flag']}": field for field in command["fields"]}
+    by_name = {field["name"]: field for field in command["fields"]}
+    field = flags.get(previous[-1]) if previous else None
+    if previous and previous[-1] in FORMAT_FLAGS:
+        return [(form, "") for form in FORMATS]
+    if field is None or field["type"] == "bool":
+        position = _count_positionals(arguments, flags)
+        if accepts_several(command):
+            position = 0
+        if position >= len(command["positionals"]):
+            return []
+        field = by_name[command["positionals"][position]]
+    if field.get("choices"):
+        return [(str(choice), "") for choice in field["choices"]]
+    return [(name, "") for name in names(str(field["ref"]))] if field.get("ref") else []
+
+
+def _count_positionals(arguments: list[str], flags: dict[str, CommandField]) -> int:
+    count, skip = 0, False
+    for word in arguments:
+        if skip:
+            skip = False
+        elif word.startswith("-"):
+            skip = (
+                (word in flags and flags[word]["type"] != "bool")
+                or global_flags().get(word, False)
+                or word in FORMAT_FLAGS
+            )
+        else:
+            count += 1
+    return count
+
+
+def names_from_server(client: Client) -> Callable[[str], list[str]]:
+    """Return a function that lists the names of a resource's objects.
+
+    It returns nothing if the agent does not answer at once: the shell must not hang.
+    """
+
+    def names(resource: str) -> list[str]:
+        if resource == "problem":
+            from girginosvm.core.texts import problem_pages  # other commands do not need it
+
+            return problem_pages.list_codes()
+        path = LIST_PATHS.get(resource)
+        if path is None:
+            return []
+        try:
+            value = client.get(path, {"limit": 200}).value
+        except CliError:
+            return []
+        items = value.get("items", []) if isinstance(value, dict) else []
+        all_names = [str(item.get("name") or item.get("id", "")) for item in items]
+        # Names with control or shell characters are left out: the shell would insert them into its command line.
+        return sorted(
+            name
+            for name in all_names
+            if name and escape_control_characters(name) == name and not set(name) & set(" $`\\\"';|&<>()")
+        )
+
+    return names
+
+
+def main(words: list[str], socket_path: str, environment: dict[str, str] | None = None) -> int:
+    """Print the completions: one per line, with its description after a tab."""
+    environment = dict(os.environ) if environment is None else environment
+    client = Client(
+        socket_path,
+        url=environment.get("GIRGINOSVM_API", ""),
+        token=environment.get("GIRGINOSVM_API_TOKEN", ""),
+        ca=environment.get("GIRGINOSVM_API_CA", ""),
+        timeout_s=_TIMEOUT_S,
+    )
+    for word, text in candidates(words, names_from_server(client)):
+        print(f"{word}\t{text}")
+    return 0

@@ -1,0 +1,89 @@
+"""Converts the text of an argument to the type of its field."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Callable
+from typing import Any, Final
+
+from girginosvm.cli.commands import CommandField
+from girginosvm.cli.parsing import secret_input
+from girginosvm.core.parsing.text import NotText, fold_case
+from girginosvm.core.parsing.units import GIB, MIB, parse_rate_mib_s, parse_size, parse_whole_number
+
+_UNITS: Final = {"MiB": MIB, "GiB": GIB}
+_MAX_GZIP_BYTES: Final = MIB
+
+
+def is_secret(field: CommandField) -> bool:
+    is_one_line = field.get("secret") == "seal" and not field.get("file")
+    return field.get("secret") == "hash" or is_one_line or bool(field.get("sensitive"))
+
+
+def converter(field: CommandField) -> Callable[[str], Any]:
+    """Return the function that converts an argument to the field's type. argparse shows the errors that it raises."""
+
+    def convert(text: str) -> Any:
+        try:
+            return _convert(field, text)
+        except OSError as error:
+            raise argparse.ArgumentTypeError(f"cannot read {text}: {error.strerror}") from error
+        except NotText as error:
+            raise argparse.ArgumentTypeError(f"{text} is {error}") from error
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from error
+
+    return convert
+
+
+def _convert(field: CommandField, text: str) -> Any:
+    field_type = field.get("item") or field["type"]
+    if field.get("file") == field["flag"]:
+        return _read_document(text)
+    if any("\ud800" <= letter <= "\udfff" for letter in text):
+        raise ValueError("the text does not match the encoding of this terminal")
+    if fold_case(text) in field.get("choices", ()):
+        return fold_case(text)
+    if field.get("unit") in _UNITS:
+        return parse_size(text, _UNITS[field["unit"]])
+    if field.get("unit") == "MiB/s":
+        return parse_rate_mib_s(text)
+    if field_type == "int":
+        return parse_whole_number(text)
+    if field_type == "json":
+        import json  # rarely needed
+
+        return json.loads(text)
+    if field.get("secret") or field.get("sensitive"):
+        return text
+    text = text.strip()
+    return text.rstrip("/") or text if field["flag"] == "path" else text  # shells complete a directory with a slash
+
+
+def _read_document(name: str) -> str:
+    """Return the text of a file. A gzip file is returned in base64, which the node unpacks."""
+    try:
+        return secret_input.read_file(name)
+    except NotText:
+        with open(os.path.expanduser(name), "rb") as file:
+            data = file.read(_MAX_GZIP_BYTES)
+        if not data.startswith(b"\x1f\x8b"):
+            raise
+        import base64  # rarely needed
+
+        return base64.b64encode(data).decode()
+
+
+def parse_seconds(text: str) -> float:
+    """Parse a duration: ``30``, ``30s``, ``5m`` or ``1h``."""
+    number, factor = text.strip().lower(), 1
+    if number and number[-1] in "smh":
+        number, factor = number[:-1], {"s": 1, "m": 60, "h": 3600}[number[-1]]
+    try:
+        seconds = float(number) * factor
+    except ValueError:
+        seconds = -1.0
+    if not 0 <= seconds < 1e9:  # also false for NaN
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration (examples: 30, 5m, 1h)")
+    return seconds

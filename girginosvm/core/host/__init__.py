@@ -1,0 +1,1 @@
+"""What features and drivers share about a host: data types, limits and names."""

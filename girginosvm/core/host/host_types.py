@@ -1,0 +1,264 @@
+"""Data types shared by the features and the hypervisor drivers. They do not depend on libvirt."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.tuning_types import Tuning
+
+# The serial numbers of a VM's cloud-init seed and of its drive begin with these.
+SEED_SERIAL: Final = "cidata"
+ISO_SERIAL: Final = "iso"
+
+
+class PowerState(StrEnum):
+    """Power state of a VM as the host reports it."""
+
+    RUNNING = "running"
+    PAUSED = "paused"
+    STOPPED = "stopped"
+    CRASHED = "crashed"
+    UNKNOWN = "unknown"
+
+
+class Firmware(StrEnum):
+    """Firmware that boots a VM."""
+
+    BIOS = "bios"
+    UEFI = "uefi"
+
+
+class Acceleration(StrEnum):
+    """What executes the instructions of a guest. Found by running a test guest, not by checking for a device."""
+
+    KVM = "kvm"
+    TCG = "tcg"
+
+
+class DiskSpec(msgspec.Struct, frozen=True):
+    """One disk of a VM. ``path`` is absolute; the guest sees ``serial`` as the virtio serial number."""
+
+    path: str
+    format: str  # qcow2 | raw
+    target: str  # vda, vdb, ...
+    bus: str = "virtio"
+    serial: str = ""
+    read_only: bool = False
+
+
+class NicSpec(msgspec.Struct, frozen=True):
+    """One network interface of a VM.
+
+    ``tap`` is the device name on the host (at most 15 bytes). It is fixed, so that filters can be installed before the
+    device exists.
+    """
+
+    mac: str
+    bridge: str
+    tap: str
+    addresses: tuple[str, ...] = ()  # the source addresses that it may use
+    mtu: int = 1500
+
+
+class Limits(msgspec.Struct, frozen=True, kw_only=True):
+    """For each disk, and for each interface and direction. 0: no limit."""
+
+    disk_iops: int = 0
+    disk_mib_s: int = 0
+    network_mbit_s: int = 0
+
+
+def drive_serial(*, boots_iso: bool) -> str:
+    """It differs by boot order, which is the only way to see that of a running VM."""
+    return f"{ISO_SERIAL}-boot" if boots_iso else ISO_SERIAL
+
+
+class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """The desired state of a VM on this host."""
+
+    id: str
+    name: str
+    generation: int
+    vcpu: int
+    memory_bytes: int
+    firmware: Firmware
+    acceleration: Acceleration
+    disks: tuple[DiskSpec, ...]
+    nics: tuple[NicSpec, ...]
+    serial_log: str  # file that records the serial port
+    serial_socket: str  # Unix socket of the serial port
+    vnc_socket: str
+    title: str = ""
+    epoch: int = 0  # increased by each failover; stored in the domain's metadata with the generation
+    limits: Limits = Limits()
+    iso: str = ""  # path of the image in its drive, in qcow2 format; empty: it has no drive
+    boots_iso: bool = False  # the firmware tries the drive before the disk
+    secure_boot: bool = False
+    tpm: bool = False
+    tuning: Tuning | None = None  # with dedicated cores
+    cpu_model: str = ""  # empty: that of the existing definition, else the host's processor
+    machine_type: str = ""  # empty: that of the existing definition, else the newest
+
+    @property
+    def drives(self) -> tuple[DiskSpec, ...]:
+        """The drive, if there is one."""
+        serial = drive_serial(boots_iso=self.boots_iso)
+        return (DiskSpec(self.iso, "qcow2", "sda", "sata", serial, read_only=True),) if self.iso else ()
+
+    @property
+    def domain_name(self) -> str:
+        """``<name>-<first 8 characters of the id>``: unique on a host even if VMs of two projects share a name."""
+        return f"{self.name}-{self.id[:8]}"
+
+
+class ObservedNic(msgspec.Struct, frozen=True):
+    """An observed interface.
+
+    ``addresses`` are the allowed ones from our metadata; empty for interfaces of other programs.
+    """
+
+    mac: str
+    bridge: str
+    tap: str
+    addresses: tuple[str, ...] = ()
+
+
+class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed": "ours", "reboot_count": "reboots"}):
+    """An observed libvirt domain. ``managed`` is false without our metadata element: such a domain is never changed."""
+
+    id: str
+    name: str
+    managed: bool
+    generation: int = 0
+    epoch: int = 0
+    reboot_count: int = 0  # number of completed reboot requests, stored with the domain
+    power: PowerState
+    reason: str = ""  # as libvirt names it: booted, shutdown, destroyed, crashed, failed, ...
+    vcpu: int = 0
+    memory_bytes: int = 0
+    acceleration: Acceleration | None = None
+    firmware: Firmware = Firmware.BIOS
+    disks: tuple[DiskSpec, ...] = ()
+    nics: tuple[ObservedNic, ...] = ()
+    persistent: bool = True
+    agent_connected: bool = False
+    processor: GuestProcessor | None = None  # of the guest; of the definition while it is off
+
+
+class MigrationSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """A running VM that another host takes over.
+
+    ``disks`` has the path of each disk on the target by its path here; the volumes exist there. ``root`` and
+    ``target_root`` are the roots of both nodes, which differ in test environments only.
+    """
+
+    vm: str
+    generation: int
+    disks: dict[str, str]
+    bandwidth_mib_s: int = 0  # 0: no limit
+    detect_zeroes: bool = False
+    root: str = "/"
+    target_root: str = "/"
+    tuning: Tuning | None = None  # on the target
+
+
+class DiskCopySpec(msgspec.Struct, frozen=True, kw_only=True):
+    """Disks of a VM that are copied to other volumes on the same host.
+
+    ``disks`` has the new disk by the path of the old one. Only its path and format count; the volume exists.
+    """
+
+    vm: str
+    generation: int
+    disks: dict[str, DiskSpec]
+    bandwidth_mib_s: int = 0  # 0: no limit
+    detect_zeroes: bool = False
+
+
+class DomainEvent(msgspec.Struct, frozen=True):
+    """A domain has changed and must be observed again. ``detail`` is for the log only."""
+
+    id: str
+    detail: str
+
+
+class PoolFacts(msgspec.Struct, frozen=True):
+    """Capacity of a pool, and why it cannot be used.
+
+    Two pools with the same ``filesystem`` share their free space. On LVM this is the ID of the volume group or thin
+    pool.
+    """
+
+    path: str
+    capacity_bytes: int
+    free_bytes: int
+    problem: str = ""
+    filesystem: str = ""
+
+
+class VolumeSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """A volume to create. ``base`` is the path of an image on this node, or empty for a volume that reads as zeros.
+
+    ``pool`` is the path of its pool (``core/pool_paths``). Only files do without: theirs is their directory. A logical
+    volume is raw, has all of the image, and can be larger than ``size_bytes``, which is rounded up.
+    """
+
+    path: str
+    format: str
+    size_bytes: int
+    pool: str = ""
+    base: str = ""
+    base_format: str = ""
+    full_copy: bool = False
+
+
+class ObservedVolume(msgspec.Struct, frozen=True):
+    """A disk in a pool. ``allocated_bytes`` is the space of the pool that it uses."""
+
+    path: str
+    size_bytes: int
+    allocated_bytes: int
+    format: str
+
+
+class ImageFacts(msgspec.Struct, frozen=True):
+    """Properties of an image file, read from its header."""
+
+    format: str
+    virtual_bytes: int
+    file_bytes: int
+    sha256: str
+
+
+class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """A NoCloud seed. ``user_data`` comes from the user and is added as a separate MIME part, never concatenated."""
+
+    machine: str
+    hostname: str
+    path: str
+    ssh_keys: tuple[str, ...] = ()
+    user_data: str = ""
+    network_config: str = ""  # network-config version 2, YAML
+    instance: int = 0  # cloud-init runs again when this changes
+    network_only: bool = False  # then it only configures the network
+
+
+class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """Hardware and software of a node. Sizes are in bytes."""
+
+    hostname: str
+    cpus: int
+    cpu_model: str
+    memory_bytes: int
+    kernel: str
+    os: str
+    libvirt: str
+    qemu: str
+    acceleration: Acceleration
+    acceleration_reason: str
+    firmwares: tuple[str, ...] = ()
+    addresses: tuple[str, ...] = ()

@@ -1,0 +1,36 @@
+"""What drivers and features say about a domain whose QEMU does not answer, for example because of a dead disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+
+# A QEMU counts as hung when it has left a request unanswered for this time.
+HUNG_AFTER_S: Final = 15
+# The ``reason`` of such a domain.
+NOT_RESPONDING: Final = "not responding"
+
+
+def is_hung(domain: ObservedDomain | None) -> bool:
+    """Return whether the domain's QEMU does not answer. Such a domain can only be powered off."""
+    return domain is not None and domain.reason == NOT_RESPONDING
+
+
+def not_responding(name: str) -> HostError:
+    """Return the error for a VM whose QEMU does not answer."""
+    return HostError("vm-not-responding", f"the QEMU process of VM {name} does not respond")
+
+
+def find_settled(domains: Iterable[ObservedDomain], vm: str) -> ObservedDomain | None:
+    """Return the domain of a VM for a decision that depends on its devices, or None if the host has none.
+
+    Raises HostError while the devices are unknown, or may still be changed by a request that QEMU has not answered."""
+    domain = next((domain for domain in domains if domain.id == vm), None)
+    if domain is not None and is_hung(domain):
+        raise not_responding(domain.name)
+    if domain is not None and domain.power is PowerState.UNKNOWN:
+        raise HostError("libvirt-timeout", f"libvirt does not describe {domain.name}: {domain.reason}")
+    return domain

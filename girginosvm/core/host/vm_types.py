@@ -1,0 +1,45 @@
+"""Data types that the features and the drivers share for snapshots, and for the load of VMs and hosts."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
+
+# What a snapshot has. ``frozen``: the guest had flushed its file systems. ``crash``: as after a power failure.
+Consistency = Literal["stopped", "frozen", "crash", "memory"]
+
+
+class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """A snapshot inside the qcow2 files ``disks``. ``memory_path``: the file for the guest's memory, or empty.
+    ``domain``: the VM as it is on this host now, since the memory may have been saved on another one."""
+
+    vm: str
+    id: str
+    disks: tuple[DiskSpec, ...]
+    memory_path: str = ""
+    domain: DomainSpec | None = None
+
+
+class SnapshotFiles(msgspec.Struct, frozen=True, kw_only=True):
+    """The files with all snapshots of a VM on one host of its migration. Both hosts have them in the same order."""
+
+    ids: tuple[str, ...]
+    disks: tuple[VolumeSpec, ...]
+    memory_paths: tuple[str, ...]
+    bandwidth_mib_s: int = 0  # 0: no limit
+
+
+class Counters(msgspec.Struct, frozen=True, kw_only=True):
+    """What a VM or a host has used since its start, and the memory that it uses now."""
+
+    cpus: int
+    cpu_ns: int
+    memory_used_bytes: int
+    memory_bytes: int
+    read_bytes: int
+    written_bytes: int
+    received_bytes: int
+    sent_bytes: int

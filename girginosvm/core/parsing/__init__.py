@@ -1,0 +1,1 @@
+"""Parsers for what users type or bring in files."""

@@ -1,0 +1,103 @@
+"""Parses and formats sizes, durations and whole numbers."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import Final
+
+from girginosvm.core.parsing.text import fold_case
+
+KIB: Final = 1024
+MIB: Final = 1024**2
+GIB: Final = 1024**3
+TIB: Final = 1024**4
+
+_NAMES: Final = {KIB: "KiB", MIB: "MiB", GIB: "GiB", TIB: "TiB"}
+_FACTORS: Final = {
+    "": 0,
+    "b": 1,
+    "k": KIB,
+    "kb": KIB,
+    "kib": KIB,
+    "m": MIB,
+    "mb": MIB,
+    "mib": MIB,
+    "g": GIB,
+    "gb": GIB,
+    "gib": GIB,
+    "t": TIB,
+    "tb": TIB,
+    "tib": TIB,
+}
+_SIZE: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?\s*([a-z]*)")
+# Ambiguous: 8,192 and 8.192 mean eight thousand in some countries and eight in others.
+_GROUPED: Final = re.compile(r"[0-9]{1,3}([., '_][0-9]{3})+\s*[a-z]*")
+# As network speeds are written: 100Mbit, 100Mbps, 100Mb/s.
+_BITS: Final = re.compile(r"((?i:bits?)|[KMGTkmgt]bps|[KMGT]b)(/s)?$")
+_SECONDS: Final = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
+_DURATION_PART: Final = r"([0-9]{1,9}(?:[.,][0-9]{1,2})?) *(sec|min|[smhd]) *"
+
+
+def parse_duration_s(text: str) -> int:
+    """Return the seconds of ``20s``, ``1.5h`` or ``1h30m``. A number alone means seconds. Raises ValueError."""
+    folded = fold_case(text)
+    folded += "s" if folded.isdecimal() else ""
+    if not re.fullmatch(f"(?:{_DURATION_PART})+", folded):
+        raise ValueError(f"{text!r} is not a duration; examples: 20s, 15m, 1h, 7d")
+    parts = re.findall(_DURATION_PART, folded)
+    return round(sum(float(number.replace(",", ".")) * _SECONDS[unit] for number, unit in parts))
+
+
+def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:
+    """Return ``text`` as a whole number of ``unit``: with MIB, both ``8GiB`` and ``8192`` are 8192.
+
+    Suffixes are binary (8G of memory means 8 GiB) and ignore case. ``default_factor`` applies to numbers without a
+    suffix, if it is not ``unit``. Raises ValueError for anything else, and for sizes that are not a multiple of the
+    unit.
+    """
+    folded = fold_case(text)
+    if _GROUPED.fullmatch(folded):
+        raise ValueError(f"{text!r} is ambiguous; write the number without separators, such as 8192 or 8GiB")
+    match = _SIZE.fullmatch(folded)
+    factor = _FACTORS.get(match[3]) if match else None
+    if match is None or factor is None:
+        raise ValueError(f"{text!r} is not a size; examples: 8192, 8GiB, 512M")
+    decimals = match[2] or ""
+    size = int(match[1] + decimals) * (factor or default_factor or unit)
+    scale = unit * int("1" + "0" * len(decimals))
+    if size % scale:
+        raise ValueError(f"{text!r} is not a whole number of {_NAMES.get(unit, 'bytes')}")
+    return size // scale
+
+
+def parse_rate_mib_s(text: str) -> int:
+    """Return the MiB per second of ``100``, ``100M``, ``100MiB/s`` or ``1G``. Raises ValueError, also for bits."""
+    with contextlib.suppress(ValueError):
+        return parse_whole_number(text)
+    if _BITS.search(text.strip()):
+        raise ValueError(f"{text!r} is in bits; write bytes per second, such as 100MiB/s (about 840 Mbit/s)")
+    size = re.sub(r"\s*/\s*s$", "", fold_case(text))
+    match = _SIZE.fullmatch(size)
+    if match is None or match[3] not in _FACTORS:
+        raise ValueError(f"{text!r} is not a rate; examples: 100, 100MiB/s, 1G")
+    return parse_size(size, MIB)
+
+
+def parse_whole_number(text: str) -> int:
+    """Return ``text`` as a whole number. Raises ValueError."""
+    stripped = text.strip()
+    if not re.fullmatch(r"[+-]?[0-9]+(_[0-9]+)*", stripped):
+        if _GROUPED.fullmatch(stripped):
+            raise ValueError(f"{text!r} is ambiguous; write the number without separators")
+        raise ValueError(f"{text!r} is not a whole number")
+    return int(stripped)
+
+
+def format_size(size: int) -> str:
+    """Format a number of bytes for users: ``80 GiB``, ``1.5 GiB``, ``512 MiB``."""
+    for unit, name in ((TIB, "TiB"), (GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB")):
+        if abs(size) >= unit:
+            value = size / unit
+            return f"{value:,.0f} {name}" if value == int(value) else f"{value:,.1f} {name}"
+    return f"{size} B"

@@ -1,0 +1,1 @@
+"""The texts that users read: messages by code, and the help pages of errors."""

@@ -1,0 +1,250 @@
+"""The message catalogue: texts by code, in English, with named values.
+
+The panel has a translation of every text under the same code. A test compares its English texts with these.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from functools import cache
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.texts.stored_texts import STORED_TEXTS
+
+# Values that are messages themselves, by name or by code and name, with the prefix of their codes.
+_NESTED_KINDS: Final = {
+    "wants": "wants",
+    "was": "wants",
+    "events": "kept",
+    "operations": "kept",
+    "events_before": "kept",
+    "operations_before": "kept",
+    "event.cluster.level-raised:why": "level",
+    "event.vm.failover-held:why": "ha",
+    "level.and:first": "level",
+    "level.and:rest": "level",
+}
+# Values in the stored reasons for the feature level. These are joined by semicolons, and a reason must not take up the
+# next one as a part of its last value.
+_LEVEL_VALUES: Final = {"level": r"\d+", "name": r"[^;()]+", "names": r"(?:[^;()]|\([^()]*\))+"}
+MESSAGES: Final = {
+    # Steps of an operation.
+    "step.accepted": "accepted",
+    "step.done": "done",
+    "step.failed": "failed",
+    "step.domain-foreign": "an unmanaged libvirt VM on the host has the ID {id}",
+    "step.domain-newer": "the VM's definition on the host (generation {held}) is newer than in the cluster ({wanted})",
+    "step.domain-gone": "the adopted VM no longer exists in libvirt on its host",
+    "step.bridge": "waiting for bridge {bridge}",
+    "step.guard": "waiting for the anti-spoofing filter of {tap}",
+    "step.stop-asked": "shutdown request sent to the guest",
+    "step.stops": "waiting for the guest to shut down",
+    "step.paused": "waiting: libvirt has paused the VM ({why})",
+    "step.full-again": "the VM was paused again because a disk is full or has failed; it is resumed shortly",
+    "step.unreadable": "cannot read the VM's state from libvirt: {why}",
+    "step.node-away": "waiting: node {node} is unreachable",
+    "step.image-mirror": "downloading image {image} from its mirror",
+    "step.image": "copying image {image} from {node}",
+    "step.image-fails": "cannot copy image {image}: {why}; retrying",
+    "step.again": "{why}; retrying",
+    "step.target-prepares": "node {node} is preparing disks and network",
+    "step.copying": "copying disks and memory to {node}",
+    "step.arrived": "the VM continues on {node}",
+    "step.copying-disks": "copying the disks",
+    "step.host-shutdown": "the host is shutting its guests down; they start again after its boot",
+    "step.replica": "waiting until this node may write to the replicated disks",
+    # Decisions about a failover, and why none would happen.
+    "processor.low-level": "the CPU model {model} is only {level}; guests with AlmaLinux 10 need x86-64-v3 to boot",
+    "processor.missing": "these nodes do not offer the CPU model {model}, and get no new VMs with it: {nodes}",
+    "processor.differ": "the nodes' processors differ, so VMs with the CPU model host cannot move to all of them",
+    "processor.vendors": "the processors are of several vendors ({vendors}); no running VM can move between those",
+    "ha.failover": "{node} has failed; the VM starts on {standby}, which has every write",
+    "ha.online": "{node} is online, so the VM stays there",
+    "ha.connected": "{node} is unreachable, but its disks are still connected: the VM keeps running there",
+    "ha.waiting": "{node} is unreachable; waiting until the VM there has surely lost its network",
+    "ha.disarmed": "automatic failover is off for the cluster",
+    "ha.not-replicated": "no other node has a copy of its disks",
+    "ha.paused": "failover is paused for this VM",
+    "ha.stopped": "the VM is stopped",
+    "ha.migrating": "the VM or its disks are being moved",
+    "ha.standby-unreachable": "its standby node {standby} is unreachable",
+    "ha.outdated": "the copy on {standby} may lack its last writes",
+    "ha.few-nodes": "fewer than three nodes are online and can vote; a witness counts",
+    "ha.no-lease": "{node} has no lease from {standby} yet; if this lasts, check the service girginosvm-guard and UDP "
+    "port 1995 on both",
+    "ha.problem": "{node} cannot protect the VM: {why}",
+    "ha.memory": "{standby} lacks {size} of memory for the VM",
+    "ha.cpu-model": "{standby} does not offer the VM's CPU model {model}",
+    "ha.machine-type": "{standby} does not offer the VM's machine type {type}",
+    "ha.no-migration": "the processor of {standby} allows no live migration of this guest",
+    "ha.address": "another VM on {standby} has the same address",
+    "ha.flapping": "the VM is on hold after {count} failovers within an hour",
+    "ha.rate": "the limit of {count} failed nodes within a minute is reached",
+    # Reasons for the feature level.
+    "level.all": "all reachable and voting nodes support feature level {level}",
+    "level.passed-over": "ignored, since they have been unreachable for long: {names}",
+    "level.waits": "feature level {level} waits for {names}",
+    "level.newest": "no node supports more than feature level {level}",
+    "level.behind": "too old to apply changes until they are upgraded: {names}",
+    "level.and": "{first}; {rest}",
+    "level.name": "{name}",
+    "level.more": "{names} and {count} more",
+    "level.supports": "{name} (release {release} supports {level})",
+    "level.unsaid": "{name} (has not reported its release)",
+    "level.stranger": "{name} (a voting node that has not reported its release)",
+    "level.silent-h": "{name} ({count} h)",
+    "level.silent-days": "{name} ({count} days)",
+    "level.supports-silent-h": "{name} (a voting node, unreachable for {count} h; its release {release} supports "
+    "{level}: upgrade or drain it)",
+    "level.supports-silent-days": "{name} (a voting node, unreachable for {count} days; its release {release} supports "
+    "{level}: upgrade or drain it)",
+    "level.unsaid-silent-h": "{name} (a voting node, unreachable for {count} h, that has not reported its release: "
+    "upgrade or drain it)",
+    "level.unsaid-silent-days": "{name} (a voting node, unreachable for {count} days, that has not reported its "
+    "release: upgrade or drain it)",
+    # Retention periods.
+    "kept.days": "{count} days",
+    "kept.always": "forever",
+    # Result of the acceleration test.
+    "acceleration.no-qemu": "QEMU for x86_64 is not installed, so KVM could not be tested.",
+    "acceleration.no-device": "This host has no {device}. Enable virtualization (VT-x or AMD-V) in its "
+    "firmware; if the host is a VM itself, enable nested virtualization.",
+    "acceleration.unwritten": "KVM could not be tested: cannot write the disk of the test VM to {place}: {why}.",
+    "acceleration.slow": "KVM is too slow to be used: a small test VM did not finish within {seconds} s, although "
+    "{device} exists.",
+    "acceleration.fails": "KVM does not work, although {device} exists: a test VM failed: {why}.",
+    "acceleration.kvm": "KVM works: a test VM ran in {ms} ms.",
+    # Errors in the fields of a request.
+    "fault.missing": "required",
+    "fault.empty": "must not be empty",
+    "fault.short": "must have at least {count} characters, not {length}",
+    "fault.long": "must have at most {count} characters, not {length}",
+    "fault.few": "must have at least {count} entries, not {length}",
+    "fault.many": "must have at most {count} entries, not {length}",
+    "fault.low": "must be at least {bound}, not {value}",
+    "fault.high": "must be at most {bound}, not {value}",
+    "fault.form": "invalid value {value}; expected {wants}",
+    "fault.kind": "expected {wants}, not {was}",
+    "fault.wanted": "expected {wants}",
+    # Expected values; the same texts as ``pattern_help`` of the fields.
+    "wants.int": "a whole number",
+    "wants.float": "a number",
+    "wants.str": "text",
+    "wants.bool": "true or false",
+    "wants.array": "a list",
+    "wants.object": "an object",
+    "wants.null": "null",
+    "wants.name": "lowercase letters, digits and hyphens, no hyphen at either end, at most 63 characters",
+    "wants.image": "letters, digits and . _ -, a letter or digit at both ends, at most 63 characters",
+    "wants.guest-user": "letters, digits, blanks and _ . $ -, at most 64 characters",
+    "wants.hash": "64 hexadecimal digits",
+    "wants.email": "an e-mail address such as ada@example.org",
+    "wants.port-any": "an IP address and port such as 0.0.0.0:1997",
+    "wants.https": "an https URL without a path, such as https://center.example.net:1997",
+    "wants.directory": "an https URL",
+    "wants.port": "an IP address and port such as 192.0.2.1:1995 or [2001:db8::1]:1995",
+    "wants.ipv4": "an IPv4 address such as 192.0.2.1",
+    "wants.device": "letters, digits and _ . -, beginning with a letter, at most 15 characters",
+    "wants.domain": "letters, digits and _ . : / -, beginning with a letter or digit, at most 63 characters",
+    "wants.path": "an absolute path of letters, digits and . _ -, without a / at the end",
+    "wants.lvm": "letters, digits and + _ . -, beginning with a letter, a digit, + or _",
+    "wants.on-off": "on or off",
+    "wants.tag": "letters, digits and _ . : -, beginning with a letter or digit, at most 40 characters",
+    "wants.label": "letters, digits and _ . : -, beginning with a letter or digit, at most 63 characters",
+    "wants.host": "an IP address or a DNS name",
+    "wants.fingerprint": "a fingerprint such as SHA256:... with 43 characters after the colon",
+    "wants.user": "the name of a user",
+    "wants.key": "a public SSH key in one line, such as `ssh-ed25519 AAAA... ada@desk`",
+}
+
+
+def register_event_messages(texts: Mapping[str, str]) -> None:
+    """Add a feature's texts of the event log, by event kind, as ``event.KIND``."""
+    MESSAGES.update({f"event.{kind}": text for kind, text in texts.items()})
+    _patterns.cache_clear()
+
+
+class Message(msgspec.Struct, frozen=True):
+    """A text by its code, with named values. A value may be a list of messages, which are joined by commas."""
+
+    code: str
+    values: dict[str, str | int | list[Message]] = {}
+
+    @property
+    def text(self) -> str:
+        """The message in English."""
+        values = {name: format_value(value) for name, value in self.values.items()}
+        return MESSAGES[self.code].format(**values)
+
+    @property
+    def stored_text(self) -> str:
+        """The message as it is written into the database. ``parse_message`` reads it."""
+        values = {
+            name: ", ".join(inner.stored_text for inner in value) if isinstance(value, list) else value
+            for name, value in self.values.items()
+        }
+        return _stored_template(self.code).format(**values)
+
+
+def _stored_template(code: str) -> str:
+    return STORED_TEXTS.get(code) or MESSAGES[code]
+
+
+def event_text(code: str, /, **values: str | int | list[Message]) -> str:
+    """The text of an event for the event log. ``code`` is a key of the manifest's ``event_messages``."""
+    return Message(f"event.{code}", values).stored_text
+
+
+def format_value(value: str | int | list[Message]) -> str | int:
+    """Return a value as it appears in an English message."""
+    return ", ".join(inner.text for inner in value) if isinstance(value, list) else value
+
+
+def message(code: str, /, **values: str | int | list[Message]) -> Message:
+    """Create a message."""
+    return Message(code, values)
+
+
+def parse_message(text: str, kind: str) -> Message | None:
+    """Return the message of a stored text, or None. ``kind`` is the prefix of its code.
+
+    A text from a node with another release may match no message.
+    """
+    for code, pattern in _patterns(kind):
+        if match := pattern.fullmatch(text):
+            return Message(code, {name: _parse_value(code, name, value) for name, value in match.groupdict().items()})
+    return None
+
+
+def _parse_value(code: str, name: str, text: str) -> str | list[Message]:
+    kind = _NESTED_KINDS.get(name) or _NESTED_KINDS.get(f"{code}:{name}")
+    return parse_or_text(text, kind) if kind else text
+
+
+def shown_text(text: str, parsed: Message | None) -> str:
+    """The English text for users: that of the message, or the stored text if it belongs to no message."""
+    return parsed.text if parsed else text
+
+
+def parse_or_text(text: str, kind: str) -> str | list[Message]:
+    """Return a stored text as a value of a message: the message that it belongs to, or the text itself."""
+    parsed = parse_message(text, kind)
+    return [parsed] if parsed else text
+
+
+@cache
+def _patterns(kind: str) -> tuple[tuple[str, re.Pattern[str]], ...]:
+    """Return the patterns of one kind. Those with the most literal text come first."""
+    texts = [(code, _stored_template(code)) for code in MESSAGES if code == kind or code.startswith(f"{kind}.")]
+    texts.sort(key=lambda entry: len(re.sub(r"\{\w+\}", "", entry[1])), reverse=True)
+    value_patterns = _LEVEL_VALUES if kind == "level" else {}
+
+    def value_pattern(match: re.Match[str]) -> str:
+        return f"(?P<{match[1]}>{value_patterns.get(match[1], '.+?')})"
+
+    return tuple(
+        (code, re.compile(re.sub(r"\\\{(\w+)\\\}", value_pattern, re.escape(text)), re.DOTALL)) for code, text in texts
+    )

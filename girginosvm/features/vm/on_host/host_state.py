@@ -1,0 +1,81 @@
+"""Observes what the host has of its VMs: domains, disks, bridges and filters."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.network_types import InterfaceFilter
+from girginosvm.core.host.pool_paths import pool_kind
+from girginosvm.core.parsing.units import MIB
+from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.hypervisor.drivers import Host
+
+# With less free space a guest that a full disk has paused would be paused again at once.
+_MIN_FREE_BYTES: Final = 64 * MIB
+
+
+class HostState(msgspec.Struct, frozen=True):
+    """What the host has, observed once for all VMs."""
+
+    domains: dict[str, ObservedDomain]
+    volumes: frozenset[str]
+    bridges: frozenset[str]
+    filtered_taps: frozenset[str]
+    full_pools: frozenset[str]  # without free space; checked for the disks of paused guests only
+
+
+def pools_in_use(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
+    """The pools that the guest writes to, by path. A disk outside all pools counts with its directory."""
+    pools = {disk.path: disk.pool for disk in vm.disks}
+    return {pools.get(disk.path) or os.path.dirname(disk.path) for disk in domain.disks if not disk.read_only}
+
+
+async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
+    """Observe the host once for all of these VMs."""
+    domains = {domain.id: domain for domain in await host.domains.observe()}
+    volumes: set[str] = set()
+    replicated = {vm.id: [disk.path for disk in vm.disks if disk.is_replicated] for vm in vms}
+    for domain in domains.values():  # DRBD lets only the primary open a disk, so it need not be asked
+        paths = replicated.get(domain.id, ())
+        if domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
+            volumes.update(replicated.pop(domain.id, ()))
+    if any(replicated.values()):
+        with contextlib.suppress(HostError):  # VMs wait for their disks, and their reconciler reports the reason
+            writable = {replica.vm for replica in await host.replicas.observe() if replica.primary}
+            volumes |= {path for vm, paths in replicated.items() if vm in writable for path in paths}
+    files = {disk.path for vm in vms for disk in vm.disks if not disk.is_replicated}
+    for directory in sorted({os.path.dirname(path) for path in files}):
+        with contextlib.suppress(HostError):  # the step that creates a volume there reports the reason
+            volumes |= {volume.path for volume in await host.volumes.observe(directory)}
+    bridges: frozenset[str] = frozenset()
+    filtered_taps: frozenset[str] = frozenset()
+    with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
+        bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
+        filtered_taps = current_taps(vms, await host.filter.observe())
+    full_pools = await _full_pools(host, vms, domains)
+    return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools)
+
+
+async def _full_pools(host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain]) -> frozenset[str]:
+    """The pools without free space that have disks of guests which a full disk has paused. Thick volumes have all
+    their space from the beginning."""
+    paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == "ioerror"]
+    full = set()
+    for pool in sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused))):
+        facts = await host.volumes.facts(pool)
+        is_full = facts.free_bytes < min(_MIN_FREE_BYTES, facts.capacity_bytes // 20)
+        if is_full and pool_kind(pool) != "lvm":
+            full.add(pool)
+    return frozenset(full)
+
+
+def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:
+    """The taps whose filter is in force, with the newest rules of the VM's firewall."""
+    revisions = {spec.tap: spec.revision for spec in filters}
+    return frozenset(nic.tap for vm in vms for nic in vm.nics if revisions.get(nic.tap, -1) >= vm.firewall_revision)

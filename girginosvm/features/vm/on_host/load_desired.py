@@ -1,0 +1,241 @@
+"""Reads the desired state of a node's VMs from the database."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections import defaultdict
+from functools import lru_cache
+from typing import Any, Final
+
+import msgspec
+
+from girginosvm.core.texts.messages import Message, message
+from girginosvm.features.context import NodeContext
+from girginosvm.features.firewall import service as firewalls
+from girginosvm.features.image import service as images
+from girginosvm.features.migration.disks import LeftoverKind
+from girginosvm.features.network import service as networks
+from girginosvm.features.network.definition import guest_gateway
+from girginosvm.features.network.ipv6 import guest_address
+from girginosvm.features.pinning.service import tunings_on
+from girginosvm.features.processor import service as processors
+from girginosvm.features.replica.service import is_device
+from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
+from girginosvm.features.vm.options import decode_options
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+
+_ON_THIS_NODE: Final = "vm.node = ?"
+_ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
+
+
+def desired_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
+    """All VMs of the context's node, in order of id."""
+    return _load(reader, context, _ON_THIS_NODE)
+
+
+def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
+    """The VMs that move to the context's node, in order of id. Their disks have the paths that they had before."""
+    return _load(reader, context, _ARRIVING)
+
+
+def desired_vm(reader: Reader, context: NodeContext, vm: str) -> DesiredVm:
+    """One VM of the context's node."""
+    return _load(reader, context, "vm.id = ?", vm)[0]
+
+
+def _load(reader: Reader, context: NodeContext, condition: str, value: str = "") -> tuple[DesiredVm, ...]:
+    value = value or context.node
+    rows = reader.all(
+        "SELECT vm.*, ifnull(f.state, '') AS f_state, ifnull(f.reason, '') AS f_reason, "
+        "ifnull(f.generation, 0) AS f_generation, ifnull(f.reboots, 0) AS f_reboots, "
+        "ifnull(f.acceleration, '') AS f_acceleration, ifnull(f.agent, 0) AS f_agent, "
+        "ifnull(f.problem, '') AS f_problem, ifnull((SELECT max(created_at_ms) FROM operation o "
+        "WHERE o.subject_id = vm.id AND o.generation = vm.generation), 1) AS asked_ms "
+        f"FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE {condition} ORDER BY vm.id",
+        (value,),
+    )
+    # Disks of adopted VMs are outside all pools. They are never created or deleted.
+    disks = _group_by_vm(
+        reader.all(
+            "SELECT vm_disk.*, ifnull(pool.path, '') AS pool_path, "
+            "image.name AS image_name, ifnull(c.state, '') AS copy, "
+            "ifnull(c.problem, '') AS copy_problem, "
+            "ifnull((SELECT node.name FROM image_copy h JOIN node ON node.id = h.node WHERE h.image = vm_disk.image "
+            "AND h.state = 'ready' ORDER BY h.node LIMIT 1), '') AS holder "
+            "FROM vm JOIN vm_disk ON vm_disk.vm = vm.id LEFT JOIN pool ON pool.id = vm_disk.pool "
+            "LEFT JOIN image ON image.id = vm_disk.image "
+            "LEFT JOIN image_copy c ON c.image = vm_disk.image AND c.node = ? "
+            f"WHERE {condition} AND vm_disk.pool <> '' ORDER BY vm_disk.vm, vm_disk.n",
+            (context.node, value),
+        )
+    )
+    nics = _group_by_vm(sorted(networks.interfaces(reader, condition, value), key=lambda nic: nic["n"]))
+    revisions = firewalls.revisions(reader, condition, value)
+    image_directory = str(context.image_path(""))
+    unmeasured = _group_by_vm(
+        reader.all(
+            "SELECT vm_disk.vm, n, path FROM vm JOIN vm_disk ON vm_disk.vm = vm.id "
+            f"WHERE {condition} AND adopted = 1 AND size_bytes = 0 ORDER BY vm_disk.vm, n",
+            (value,),
+        )
+    )
+    if reader.level < 2:  # there are no commands yet to withdraw a request or to report the size of a disk
+        rows, unmeasured = [{**row, "asked_ms": 0} for row in rows], {}
+    extras = _extras(reader, context, condition, value) if reader.level > 1 else {}
+    return tuple(
+        msgspec.structs.replace(
+            _desired_vm(row, disks.get(row["id"], []), nics.get(row["id"], []), context, image_directory),
+            firewall_revision=revisions.get(row["id"], 0),
+            unmeasured_disks=tuple((disk["n"], disk["path"]) for disk in unmeasured.get(row["id"], [])),
+            is_changeable=reader.level > 1,
+            reports_processor=reader.level >= processors.LEVEL and not row["adopted"],
+            **extras.get(row["id"], {}),
+        )
+        for row in rows
+    )
+
+
+def _extras(reader: Reader, context: NodeContext, condition: str, value: str) -> dict[str, dict[str, Any]]:
+    """The fields that are in other tables, by VM id."""
+
+    def rows_of(table: str) -> list[Row]:
+        sql = f"SELECT part.* FROM vm JOIN {table} part ON part.vm = vm.id WHERE {condition} ORDER BY vm.id"
+        return reader.all(sql, (value,))
+
+    extras: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    for row in rows_of("vm_task"):
+        extras[row["vm"]]["task"] = row
+    for row in rows_of("vm_restart"):
+        extras[row["vm"]]["reported_lacks"] = row["lacks"]
+    for row in rows_of("vm_option"):
+        options = extras[row["vm"]]["options"] = decode_options(row["options"])
+        if options.iso and not images.local_file(reader, options.iso, context.node):
+            name = images.get_image(reader, options.iso)["name"]
+            extras[row["vm"]]["iso_waiting_for"] = message("step.image-mirror", image=name)
+    for vm, rows in _group_by_vm([row for row in rows_of("snapshot") if row["memory_path"]]).items():
+        extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
+    for vm, tuning in tunings_on(reader, context.node).items():
+        extras[vm]["tuning"] = tuning
+    for row in rows_of("vm_processor") if reader.level >= processors.LEVEL else ():
+        extras[row["vm"]]["processor"] = processors.to_settings(row)
+        extras[row["vm"]]["reported_processor"] = processors.decode_guest(row["observed"])
+    return extras
+
+
+def desired_generation(reader: Reader, vm: str, node: str) -> int:
+    """The current generation of a VM; 0 when it is no longer on this node."""
+    row = reader.one("SELECT generation FROM vm WHERE id = ? AND node = ?", (vm, node))
+    return int(row["generation"]) if row else 0
+
+
+def _group_by_vm(rows: list[dict[str, Any]]) -> dict[str, list[dict[str, Any]]]:
+    groups: dict[str, list[dict[str, Any]]] = {}
+    for row in rows:
+        groups.setdefault(row["vm"], []).append(row)
+    return groups
+
+
+def _desired_vm(
+    row: dict[str, Any],
+    disks: list[dict[str, Any]],
+    nics: list[dict[str, Any]],
+    context: NodeContext,
+    image_directory: str,
+) -> DesiredVm:
+    return DesiredVm(
+        id=row["id"],
+        name=row["name"],
+        generation=row["generation"],
+        power=row["power"],
+        stop_mode=row["stop_mode"],
+        stop_deadline_ms=row["stop_by_ms"],
+        reboot_requests=row["reboots"],
+        reboot_force=bool(row["reboot_force"]),
+        deletion=row["doomed"],
+        adopted=bool(row["adopted"]),
+        vcpu=row["vcpu"],
+        memory_bytes=row["memory_bytes"],
+        firmware=row["firmware"],
+        disks=tuple(_disk(disk, context, image_directory) for disk in disks),
+        nics=tuple(_nic(nic) for nic in nics),
+        ssh_keys=tuple(msgspec.json.decode(row["ssh_keys"])),
+        user_data=row["user_data"],
+        requested_ms=row["asked_ms"],
+        reported_state=row["f_state"],
+        reported_reason=row["f_reason"],
+        reported_generation=row["f_generation"],
+        reported_reboots=row["f_reboots"],
+        reported_acceleration=row["f_acceleration"],
+        reported_agent=bool(row["f_agent"]),
+        reported_problem=row["f_problem"],
+    )
+
+
+def _disk(row: dict[str, Any], context: NodeContext, image_directory: str) -> DesiredDisk:
+    base = f"{image_directory}/{images.file_name(row['image'], row['image_format'])}" if row["image"] else ""
+    return DesiredDisk(
+        path=context.host_path(row["path"]),
+        format=row["format"],
+        size_bytes=row["size_bytes"],
+        pool=context.host_path(row["pool_path"]),
+        base=base,
+        base_format=row["image_format"],
+        full_copy=bool(row["full_copy"]),
+        waiting_for=_image_wait(row),
+        is_replicated=is_device(row["path"]),
+        number=row["n"],
+    )
+
+
+def _image_wait(row: dict[str, Any]) -> Message | None:
+    if row["copy"] != "wanted":
+        return None
+    if row["copy_problem"]:
+        return message("step.image-fails", image=row["image_name"], why=row["copy_problem"])
+    if not row["holder"]:
+        return message("step.image-mirror", image=row["image_name"])
+    return message("step.image", image=row["image_name"], node=row["holder"])
+
+
+@lru_cache(maxsize=256)
+def _prefix(cidr: str) -> int:
+    """The prefix length. Cached: there are few networks, and parsing one takes longer than the rest of an interface."""
+    return ipaddress.IPv4Network(cidr).prefixlen if cidr else 0
+
+
+def _nic(row: dict[str, Any]) -> DesiredNic:
+    is_routed = row["kind"] == "routed"
+    prefix6 = (row["address6"] if is_routed else row["cidr6"]).partition("/")[2] or "128"
+    return DesiredNic(
+        mac=row["mac"],
+        tap=row["tap"],
+        bridge=row["bridge"],
+        mtu=row["mtu"],
+        address=row["address"],
+        prefix=32 if is_routed and not row["gateway"] else _prefix(row["cidr"]),
+        gateway=guest_gateway(row),
+        assigned6=row["address6"],
+        address6=f"{guest_address(row['address6'])}/{prefix6}" if row["address6"] else "",
+        gateway6=row["gateway6"],
+        slaac=bool(row["slaac"]),
+        number=row["n"],
+        dns=tuple(msgspec.json.decode(row["dns"])),
+    )
+
+
+def moving_vms(reader: Reader, node: str) -> tuple[frozenset[str], frozenset[str]]:
+    """The ids of VMs that are leaving ``node`` or wait there until an old guest is removed, and of those of which the
+    node has something besides: because they arrive, or have left."""
+    if reader.level < 2:
+        return frozenset(), frozenset()
+    leaving = reader.all(
+        "SELECT vm FROM vm_migration WHERE source = ? AND state = 'copying' "
+        "UNION SELECT vm FROM vm_leftover WHERE node = ? AND moved = ? ORDER BY vm",
+        (node, node, LeftoverKind.TAKEN_OVER),
+    )
+    others = reader.all(
+        "SELECT vm FROM vm_migration WHERE target = ? UNION SELECT vm FROM vm_leftover WHERE node = ? ORDER BY vm",
+        (node, node),
+    )
+    return frozenset(row["vm"] for row in leaving), frozenset(row["vm"] for row in others)

@@ -1,0 +1,377 @@
+"""Brings the VMs of this node to their desired state.
+
+A round never waits for a VM. It observes the host once, plans the steps of each VM (``plan``) and starts a task for
+each one that needs some. The end of the task starts the next round, and only what that one observes is reported as
+done.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
+from girginosvm.features.context import NodeContext
+from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.host_state import HostState, observe_host, pools_in_use
+from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vms, moving_vms
+from girginosvm.features.vm.on_host.report_diff import build_report, has_changed
+from girginosvm.features.vm.on_host.serial_log import remove_orphaned_logs, rotate
+from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm, split_report
+from girginosvm.features.vm.step_runner import StepRunner
+from girginosvm.features.vm.task_runner import TaskRunner
+from girginosvm.features.vm.tasks import decode_task
+from girginosvm.features.work_queue import WorkQueue
+
+# A serial port writes a few MiB in this time at most.
+_LOG_ROTATION_MS: Final = 10_000
+# An incident is reported before it is repaired, so that the event log has both. Without a quorum this is the limit.
+_FIRST_REPORT_TIMEOUT_S: Final = 3.0
+# Seconds until a waiting VM is planned again: at most and at least.
+_MAX_WAIT_S: Final = 5.0
+_MIN_WAIT_S: Final = 0.2
+_UNMANAGED: Final = "unmanaged"
+_ENDS_GUEST: Final = (plans.Shutdown, plans.PowerOff, plans.Reboot, plans.Undefine, plans.RemoveFiles)
+
+
+class _LocalState(msgspec.Struct):
+    """What only this process knows about a VM. After a restart the steps behind it are repeated."""
+
+    shutdown_generation: int = 0  # the generation in which the guest was asked to shut down
+    shutdown_sent_ms: int = 0  # when it was asked last
+    seed: object = None  # what the seed was written from
+    files_removed: bool = False
+    step: str = ""  # the last step that was reported
+    failed_generation: int = 0  # the last generation that was reported as failed
+    task_generation: int = 0  # the generation that the current task works on
+    cancellable_step: plans.Step | None = None  # the current step, if it can be cancelled
+    done_generation: int = 0  # the newest generation that was observed as done, reported or not
+    was_running: bool = False  # this process has seen the guest running
+    resumed_ms: int = 0  # when it was resumed after a full disk had paused it
+    confirmed_generation: int = 0  # the generation whose request the cluster has confirmed as not too old
+    disks_measured: bool = False
+    report_generation: int = 0  # the generation that the last report was sent for
+
+
+def _power_off_subject(vm: DesiredVm) -> str:
+    return f"{vm.id} power-off"
+
+
+def _seed_inputs(vm: DesiredVm) -> object:
+    return vm.options.instance, vm.name, [nic.mac for nic in vm.nics]
+
+
+class VmReconciler:
+    """Reads desired and observed state again in every round."""
+
+    name = "vm"
+    watched_tables = (
+        "vm",
+        "vm_disk",
+        "vm_nic",
+        "network",
+        "pool",
+        "image_copy",
+        "vm_migration",
+        "vm_leftover",
+        "vm_task",
+    )
+    resync_s = 30.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._step_runner = StepRunner(context)
+        self._task_runner = TaskRunner(context, self._step_runner)
+        self._acceleration_known = False
+        self._generations: dict[str, int] = {}
+        self._local_states: dict[str, _LocalState] = {}
+        self._reported_unmanaged = b""
+        self._next_log_rotation_ms = 0
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round. Returns the seconds until the next one, or None to wait for a change."""
+        active = queue.active()  # first: what is observed of these may be older than the end of their task
+        vms: tuple[DesiredVm, ...]
+        vms, log_time_ms, (leaving, others) = await self._context.read(
+            lambda reader: (
+                desired_vms(reader, self._context),
+                reader.log_time_ms,
+                moving_vms(reader, self._context.node),
+            )
+        )
+        self._context.log_clock.record_timestamp(log_time_ms)
+        host = await self._observe(vms)
+        self._report_unmanaged(others | {vm.id for vm in vms}, host, queue)
+        if self._context.clock.monotonic_ms() >= self._next_log_rotation_ms:
+            await asyncio.to_thread(self._rotate_serial_logs, vms, host)
+            self._next_log_rotation_ms = self._context.clock.monotonic_ms() + _LOG_ROTATION_MS
+        self._generations = {vm.id: vm.generation for vm in vms}
+        for deleted in self._local_states.keys() - self._generations.keys() - active:
+            del self._local_states[deleted]
+        waits = [self._reconcile_vm(vm, host, queue, active, is_leaving=vm.id in leaving) for vm in vms]
+        return min((wait_s for wait_s in waits if wait_s is not None), default=None)
+
+    def _reconcile_vm(
+        self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str], *, is_leaving: bool
+    ) -> float | None:
+        """Start or cancel the task of one VM. A bug here does not stop the work on the others."""
+        try:
+            domain = host.domains.get(vm.id)
+            is_active = not active.isdisjoint((vm.id, _power_off_subject(vm)))
+            if is_leaving or is_active or vm.task is not None:
+                self._report_responsiveness(vm, domain, queue)
+            if is_leaving:  # only the migration acts on it, and its state is reported again when that has ended
+                return None
+            if is_hung(domain):
+                return self._handle_hung_vm(vm, host, queue, active)
+            return self._cancel_outdated_task(vm, queue) if is_active else self._start_task(vm, host, queue)
+        except Exception as error:
+            self._context.log.error("vm.bug", vm=vm.name, detail=repr(error))
+            return None
+
+    async def _observe(self, vms: tuple[DesiredVm, ...]) -> HostState:
+        host = self._context.host
+        if not self._acceleration_known:
+            self._step_runner.acceleration = (await host.facts.observe()).acceleration
+            self._acceleration_known = True
+        return await observe_host(host, vms)
+
+    def _report_unmanaged(self, known: set[str] | frozenset[str], host: HostState, queue: WorkQueue) -> None:
+        """Report the domains that the cluster does not have on this node, with girginosvm's metadata or without. They
+        are listed, and never started or stopped."""
+        domains = tuple(domain for domain in host.domains.values() if domain.id not in known)
+        encoded = msgspec.msgpack.encode(domains)
+        has_news = encoded != self._reported_unmanaged and (domains or self._reported_unmanaged)
+        if has_news and _UNMANAGED not in queue.active():
+            queue.submit(_UNMANAGED, partial(self._send_unmanaged, domains, encoded))
+
+    async def _send_unmanaged(self, domains: tuple[ObservedDomain, ...], encoded: bytes) -> None:
+        level = await self._context.read(lambda reader: reader.level)
+        for report in split_report(self._context.node, domains, level=level):
+            await self._context.propose(report)
+        self._reported_unmanaged = encoded
+
+    def _rotate_serial_logs(self, vms: tuple[DesiredVm, ...], host: HostState) -> None:
+        if not self._next_log_rotation_ms:  # logs of deleted VMs that earlier releases, or a crash, have left
+            with contextlib.suppress(OSError):
+                remove_orphaned_logs(self._context.serial_log_path("").parent, {*host.domains, *(vm.id for vm in vms)})
+        for vm in vms:
+            with contextlib.suppress(OSError):  # one log that cannot be rotated must not stop the work on VMs
+                if rotate(self._context.serial_log_path(vm.id)):
+                    self._context.log.info("serial.rotated", vm=vm.name)
+
+    def _report_responsiveness(self, vm: DesiredVm, domain: ObservedDomain | None, queue: WorkQueue) -> None:
+        """Report that a VM has begun or ceased to hang, while other work on it keeps the usual reports back."""
+        is_here = domain is not None and domain.reason != "migrated"
+        if is_here and is_hung(domain) != (vm.reported_reason == NOT_RESPONDING):
+            self._report_if_changed(vm, queue, build_report(vm, domain, node=self._context.node))
+
+    def _handle_hung_vm(self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str]) -> float:
+        """Power a hung VM off if that is requested, and otherwise only report it. Returns the seconds until the next
+        check. The power-off runs beside a step or task that waits for QEMU, which ends when QEMU does."""
+        observed, subject = self._observed_vm(vm, self._local_state(vm), host), _power_off_subject(vm)
+        power_off = plans.urgent_power_off(vm, observed)
+        if power_off is None:
+            self._report_if_changed(vm, queue, build_report(vm, observed.domain, node=self._context.node))
+        elif subject not in active:
+            queue.submit(subject, partial(self._run_steps, vm, observed.domain, (power_off, plans.Done())))
+        if queue.is_backing_off(vm.id):  # what has failed is tried again as soon as QEMU answers or has ended
+            queue.cancel(vm.id)
+        return _MAX_WAIT_S
+
+    def _cancel_outdated_task(self, vm: DesiredVm, queue: WorkQueue) -> float | None:
+        """Cancel the task of an active VM if it is no longer needed. Returns the seconds until the next check."""
+        stop_in_s = None
+        if vm.power == "off" and vm.stop_deadline_ms:
+            stop_in_s = (vm.stop_deadline_ms - self._context.log_clock.now_ms()) / 1000
+        deadline_passed = stop_in_s is not None and stop_in_s <= 0
+        state = self._local_state(vm)
+        if queue.is_backing_off(_power_off_subject(vm)):  # QEMU has ended after all
+            queue.cancel(_power_off_subject(vm))
+        if queue.is_backing_off(vm.id):
+            is_outdated = state.task_generation != vm.generation
+        elif isinstance(state.cancellable_step, plans.EnsureVolume):
+            is_outdated = bool(vm.deletion)  # a stopped VM still needs its disk
+        else:
+            is_outdated = state.cancellable_step is not None and deadline_passed  # a power-off has passed at once
+        if is_outdated:
+            queue.cancel(vm.id)
+        # No event says that QEMU has begun to hang.
+        return _MAX_WAIT_S if stop_in_s is None or deadline_passed else max(_MIN_WAIT_S, min(stop_in_s, _MAX_WAIT_S))
+
+    def _start_task(self, vm: DesiredVm, host: HostState, queue: WorkQueue) -> float | None:
+        """Start the steps that a VM needs, or report its state. Returns the seconds until the next check."""
+        state = self._local_state(vm)
+        observed = self._observed_vm(vm, state, host)
+        if vm.task is not None:
+            if decode_task(vm.task).has_runner and not observed.host_shuts_down:  # some tasks start a guest
+                queue.submit(vm.id, partial(self._task_runner.run, vm))
+            return None
+        # Without a quorum the database does not have the newest generation that was reached.
+        generation = max(vm.reported_generation, state.done_generation)
+        steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)
+        last = steps[-1]
+        if len(steps) > 1:
+            queue.submit(vm.id, partial(self._run_steps, vm, observed.domain, steps))
+        elif isinstance(last, plans.Wait):
+            report = build_report(vm, observed.domain, node=self._context.node, step=last.message.stored_text)
+            self._report_if_changed(vm, queue, report)
+        else:
+            state.done_generation = vm.generation
+            report = build_report(
+                vm,
+                observed.domain,
+                node=self._context.node,
+                observed_generation=vm.generation,
+                disks_never_created=plans.disks_never_created(vm, observed),
+            )
+            self._report_if_changed(vm, queue, report)
+            subject = f"{vm.id} disks"
+            if vm.unmeasured_disks and not state.disks_measured and subject not in queue.active():
+                queue.submit(subject, partial(self._measure_disks, vm))
+        if isinstance(last, plans.Wait):
+            left_s = (last.until_ms - observed.now_ms) / 1000 if last.until_ms else _MAX_WAIT_S
+            return max(_MIN_WAIT_S, min(left_s, _MAX_WAIT_S))
+        return None
+
+    def _observed_vm(self, vm: DesiredVm, state: _LocalState, host: HostState) -> plans.ObservedVm:
+        """Combine what the host shows with what this process knows."""
+        domain = host.domains.get(vm.id)
+        state.task_generation = vm.generation
+        state.was_running = state.was_running or (domain is not None and domain.power is PowerState.RUNNING)
+        pools = pools_in_use(vm, domain) if domain else set()
+        return plans.ObservedVm(
+            domain=domain,
+            volumes=host.volumes,
+            bridges=host.bridges,
+            filtered_taps=host.filtered_taps,
+            seed_written=state.seed == _seed_inputs(vm),
+            files_removed=state.files_removed,
+            now_ms=self._context.log_clock.now_ms(),
+            shutdown_sent_ms=state.shutdown_sent_ms if state.shutdown_generation == vm.generation else None,
+            full_pool=min(pools & host.full_pools, default=""),
+            wall_ms=self._context.clock.wall_ms(),
+            resumed_ms=state.resumed_ms,
+            host_shuts_down=self._context.host_shutdown.has_begun(),
+            request_confirmed=state.confirmed_generation == vm.generation,
+        )
+
+    def _report_if_changed(self, vm: DesiredVm, queue: WorkQueue, report: ReportVm) -> None:
+        """Reports are tasks of their own, so that one that fails without a quorum does not keep a VM from starting."""
+        state, subject = self._local_state(vm), f"{vm.id} report"
+        if not has_changed(vm, report, state.step):
+            state.step = report.step
+        elif subject not in queue.active():
+            state.report_generation = vm.generation
+            queue.submit(subject, partial(self._report, vm, report))
+        elif state.report_generation != vm.generation and queue.is_backing_off(subject):
+            queue.cancel(subject)  # a user waits for the report of a new request
+
+    async def _measure_disks(self, vm: DesiredVm) -> None:
+        """Report the sizes of an adopted VM's disks. Sizes that the host cannot tell are read again after a restart."""
+        sizes = await self._context.host.domains.disk_sizes(vm.id)
+        measured = tuple((number, sizes[path]) for number, path in vm.unmeasured_disks if sizes.get(path))
+        if measured:
+            await self._context.propose(ReportDiskSizes(vm=vm.id, node=self._context.node, sizes=measured))
+        self._local_state(vm).disks_measured = True
+
+    async def _report(self, vm: DesiredVm, report: ReportVm) -> None:
+        await self._context.propose(report)
+        self._local_state(vm).step = report.step
+
+    async def _run_steps(self, vm: DesiredVm, domain: ObservedDomain | None, steps: tuple[plans.Step, ...]) -> None:
+        """Run the steps in order until one fails or a newer generation is desired."""
+        if vm.reported_state == PowerState.RUNNING and domain is not None and domain.power != PowerState.RUNNING:
+            await self._report_first(vm, build_report(vm, domain, node=self._context.node))
+        state = self._local_state(vm)
+        try:
+            if any(isinstance(step, _ENDS_GUEST) for step in steps) and not await self._is_still_requested(vm):
+                return
+            for step in steps[:-1]:  # the last one is Done or Wait
+                if self._generations.get(vm.id) != vm.generation:
+                    return
+                if isinstance(step, plans.Start) and not await self._may_start(vm, domain):
+                    return
+                self._context.log.info("vm.step", vm=vm.name, generation=vm.generation, step=repr(step)[:200])
+                await self._run_step(vm, step)
+                if isinstance(step, plans.Start) and domain is not None and domain.reason == "ioerror":
+                    state.resumed_ms = self._context.log_clock.now_ms()
+        except Problem as problem:
+            self._context.log.warning("vm.failed", vm=vm.name, code=problem.code, detail=problem.detail)
+            report = build_report(vm, domain, node=self._context.node, problem=problem)
+            if has_changed(vm, report, state.step) or state.failed_generation != vm.generation:
+                await self._report_first(vm, report)
+            state.failed_generation = vm.generation
+            raise
+
+    async def _report_first(self, vm: DesiredVm, report: ReportVm) -> None:
+        """Try to send a report before the work continues. The next round reports what is still true."""
+        try:
+            async with asyncio.timeout(_FIRST_REPORT_TIMEOUT_S):
+                await self._report(vm, report)
+        except (Problem, TimeoutError) as error:
+            self._context.log.warning("vm.report-failed", vm=vm.name, detail=str(error) or "no answer in time")
+
+    async def _may_start(self, vm: DesiredVm, domain: ObservedDomain | None) -> bool:
+        """Whether the VM still belongs to this node in this generation. Raises Unavailable ``start-unsure`` when the
+        cluster may have given the VM up without this node knowing."""
+        if domain is not None and domain.power is PowerState.PAUSED:  # it already uses its disks and addresses here
+            return True
+        reason = await self._context.check_ownership(self._local_state(vm).was_running)
+        if reason:
+            raise Unavailable("start-unsure", f"cannot start VM {vm.name}: {reason}", retry_after_s=10)
+        return await self._is_current(vm) and not self._context.host_shutdown.has_begun()
+
+    async def _is_still_requested(self, vm: DesiredVm) -> bool:
+        """Whether a request that ends the guest or deletes the VM is the latest one. A node that was unreachable gets
+        such a request together with the one that has cancelled it. Raises Unavailable ``start-unsure`` while the node
+        may lack requests."""
+        reason = await self._context.check_ownership(True)
+        if reason:
+            detail = f"cannot carry out the request for VM {vm.name}: {reason}"
+            raise Unavailable("start-unsure", detail, retry_after_s=10)
+        return await self._is_current(vm)
+
+    async def _is_current(self, vm: DesiredVm) -> bool:
+        generation: int = await self._context.read(lambda reader: desired_generation(reader, vm.id, self._context.node))
+        return generation == vm.generation
+
+    async def _run_step(self, vm: DesiredVm, step: plans.Step) -> None:
+        state = self._local_state(vm)
+        if isinstance(step, plans.Expire):
+            await self._context.propose(ExpireRequest(vm=vm.id, node=self._context.node, generation=vm.generation))
+            if await self._is_current(vm):  # by the cluster's clock the request is not too old
+                state.confirmed_generation = vm.generation
+            return
+        with self._cancellable(state, step):
+            await self._step_runner.run(vm, step)
+        match step:
+            case plans.EnsureSeed():
+                state.seed = _seed_inputs(vm)
+            case plans.Shutdown():
+                state.shutdown_generation = vm.generation
+                state.shutdown_sent_ms = self._context.log_clock.now_ms()
+            case plans.RemoveFiles():
+                state.files_removed = True
+            case _:
+                pass
+
+    @contextlib.contextmanager
+    def _cancellable(self, state: _LocalState, step: plans.Step) -> Iterator[None]:
+        """Mark steps that may take long, and that can be cancelled halfway."""
+        state.cancellable_step = step if isinstance(step, plans.EnsureVolume | plans.Shutdown | plans.Reboot) else None
+        try:
+            yield
+        finally:
+            state.cancellable_step = None
+
+    def _local_state(self, vm: DesiredVm) -> _LocalState:
+        return self._local_states.setdefault(vm.id, _LocalState())

@@ -1,0 +1,80 @@
+"""Builds a node's report on a VM, and decides whether it contains anything new. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.errors import Problem
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.hung_domains import is_hung, not_responding
+from girginosvm.core.texts.messages import message
+from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.on_host.plan import guest_lacks
+from girginosvm.features.vm.reports import ReportVm
+
+# After these errors the request is still pending: the host has not refused it.
+TRANSIENT_ERRORS: Final = frozenset(
+    {"libvirt-timeout", "libvirt-unreachable", "program-timeout", "start-unsure", "vm-not-responding"}
+)
+
+
+def build_report(
+    vm: DesiredVm,
+    domain: ObservedDomain | None,
+    *,
+    node: str,
+    step: str = "",
+    observed_generation: int = 0,
+    problem: Problem | None = None,
+    disks_never_created: tuple[int, ...] = (),
+) -> ReportVm:
+    """Describe a VM as it was observed. ``observed_generation`` is the generation that this observation has confirmed;
+    0 keeps the reported one. A problem ends the VM's operation as failed, except a transient one."""
+    if problem is None and is_hung(domain):
+        problem = not_responding(vm.name)
+    is_transient = problem is not None and problem.code in TRANSIENT_ERRORS
+    if problem is not None and is_transient:
+        step = message("step.again", why=problem.detail).stored_text
+    processor = domain.processor if domain and domain.managed and vm.reports_processor else None
+    return ReportVm(
+        vm=vm.id,
+        node=node,
+        state=domain.power.value if domain else ("gone" if vm.deletion else PowerState.STOPPED.value),
+        reason=(domain.reason if domain else "no domain on the host")[:500],
+        step=step[:500],
+        observed_generation=observed_generation or vm.reported_generation,
+        reboots=vm.reboot_requests if observed_generation else vm.reported_reboots,
+        acceleration=domain.acceleration.value if domain and domain.acceleration else "",
+        agent=bool(domain and domain.agent_connected),
+        problem=problem.detail[:1000] if problem else "",
+        problem_code=problem.code if problem else "",
+        failed_generation=vm.generation if problem and not is_transient else 0,
+        disks_never_created=disks_never_created,
+        lacks=guest_lacks(vm, domain) if vm.is_changeable else "",
+        processor=None if processor == vm.reported_processor else processor,
+    )
+
+
+def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
+    """Whether a report differs from the database, or has another step than the last report."""
+    before = (
+        vm.reported_state,
+        vm.reported_reason,
+        vm.reported_generation,
+        vm.reported_reboots,
+        vm.reported_acceleration,
+        vm.reported_agent,
+        vm.reported_problem,
+        vm.reported_lacks,
+    )
+    now = (
+        report.state,
+        report.reason,
+        report.observed_generation,
+        report.reboots,
+        report.acceleration,
+        report.agent,
+        report.problem,
+        report.lacks,
+    )
+    return now != before or report.processor is not None or bool(report.step and report.step != last_step)

@@ -1,0 +1,1 @@
+"""Serves the panel, the documentation and the help pages of errors."""

@@ -1,0 +1,100 @@
+"""Suggestions for unknown commands and options."""
+
+import pytest
+from tests.unit.cli.test_arguments import parse_line
+
+from girginosvm.cli import commands
+from girginosvm.cli.command_table import COMMANDS
+from girginosvm.cli.errors import CliError
+from girginosvm.cli.parsing import suggestions
+
+NAMES = [command["name"] for command in (*COMMANDS, *commands.LOCAL_COMMANDS)]
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("vm list --formt json", "did you mean --format?"),
+        ("image upload a --file f --odd x", "girginosvm image upload"),
+    ],
+)
+def test_unknown_option_suggests_only_similar_option(line: str, hint: str) -> None:
+    with pytest.raises(CliError) as caught:
+        parse_line(line)
+    assert caught.value.hint.startswith(hint)
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("membership drain --node h1 h2", "girginosvm membership drain --help"),
+        ("vm serial web01 web02", "girginosvm vm serial --help"),
+        ("vm list --output-format=json", "did you mean --format?"),
+        ("vm list --yaml", "did you mean --format yaml?"),
+        ("vm list --state x", "did you mean --filter state=VALUE?"),
+        ("vm create a --size 1G --image b", "did you mean --disk?"),
+    ],
+)
+def test_option_of_another_tool_gets_hint(line: str, hint: str) -> None:
+    with pytest.raises(CliError) as caught:
+        parse_line(line)
+    assert caught.value.hint == hint
+
+
+@pytest.mark.parametrize(
+    ("words", "suggestion"),
+    [
+        ("tasks", "operation list"),
+        ("get vms", "vm list"),
+        ("describe vm web01", "vm show"),
+        ("start web01", "vm start"),
+        ("launch tiny web9", "vm create"),
+        ("vm logs web01", "vm serial"),
+        ("vm resize web01", "vm set"),
+        ("snapshot create web01", "vm snapshot create"),
+        ("vm shwo web01", "vm show"),
+        ("node drain h1", ""),
+        ("cluster verify", "doctor"),
+        ("vm creat", "vm create"),
+        ("net create", "net pool add"),
+        ("vms", "vm list"),
+        ("task list", "operation list"),
+        ("disk list", "storage disk list"),
+        ("storage create", "storage pool add"),
+        ("VM LIST", "vm list"),
+        ("vm crate --name", "vm create"),
+        ("imagee", "image list"),
+        ("vm mgrte", "vm migrate"),
+        ("network edit lan", "net pool set"),
+        ("vm sat", ""),
+        ("nothing like it", ""),
+        ("membership x", ""),
+    ],
+)
+def test_command_of_another_tool_gets_suggestion(words: str, suggestion: str) -> None:
+    assert suggestions.suggest_command(NAMES, words.split()) == suggestion
+
+
+@pytest.mark.parametrize(
+    ("words", "reason", "hint"),
+    [
+        ("vm backup web01", "backups", "inside the guest"),
+        ("vm pause web01", "pausing a VM", "vm stop VM"),
+        ("update check", "release 1 has no 'update check'", "girginosvm --help"),
+        ("quota set", "release 1 has no 'quota set'", "girginosvm --help"),
+    ],
+)
+def test_what_is_not_possible_yet_is_said(words: str, reason: str, hint: str) -> None:
+    error = suggestions.not_possible(NAMES, words.split(), "girginosvm", "1")
+    assert error is not None
+    assert (error.detail, hint in error.hint) == (f"not possible yet: {reason}", True)
+
+
+def test_every_command_alias_leads_to_existing_command() -> None:
+    assert set(suggestions._COMMAND_ALIASES.values()) <= set(NAMES)
+
+
+def test_mistyped_option_gets_suggestion() -> None:
+    with pytest.raises(CliError) as caught:
+        parse_line("vm create --name a --image b --netwrk x")
+    assert caught.value.hint == "did you mean --network?"

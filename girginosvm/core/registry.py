@@ -21,7 +21,7 @@ _SCHEMA_NAMES: Final[dict[type, str]] = {
 }
 
 
-class Migration(msgspec.Struct, frozen=True):
+class SchemaChange(msgspec.Struct, frozen=True):
     """One step in the history of a feature's tables.
 
     It never changes after its release: a golden file contains its checksum. It runs when the cluster reaches the
@@ -42,7 +42,7 @@ class Feature(msgspec.Struct, frozen=True):
     # For each resource: a query for the ids and names of its objects, to find one by the beginning of its id.
     object_names: dict[str, str] = {}
     actions: tuple[type[Request], ...] = ()
-    migrations: tuple[Migration, ...] = ()
+    schema: tuple[SchemaChange, ...] = ()
     # Answer types whose name in OpenAPI is not the name of their class.
     schema_names: dict[type, str] = {}
     # Permissions that only administrators have: ``resource.verb``, or ``resource`` for all of them.
@@ -130,13 +130,13 @@ def _register_permissions(features: tuple[Feature, ...]) -> list[str]:
 def _check_migrations(feature: Feature, supported: int) -> list[str]:
     """Return an error for each wrong level.
 
-    Migrations run in the order of their numbers, so their levels must not decrease.
+    SchemaChanges run in the order of their numbers, so their levels must not decrease.
     """
-    levels = [step.level for step in feature.migrations]
+    levels = [step.level for step in feature.schema]
     errors = [] if levels == sorted(levels) else [f"{feature.name}: the levels of migrations only ever grow"]
     return errors + [
         f"migration {feature.name}.{step.number} needs level {step.level}, this release has {supported}"
-        for step in feature.migrations
+        for step in feature.schema
         if not 1 <= step.level <= supported
     ]
 

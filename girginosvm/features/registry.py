@@ -19,6 +19,7 @@ from girginosvm.features import (
     image,
     installation,
     ipam,
+    join,
     membership,
     metrics,
     migration,
@@ -33,7 +34,6 @@ from girginosvm.features import (
     snapshot,
     storage,
     vm,
-    vm_import,
     vm_plan,
 )
 
@@ -55,7 +55,7 @@ REGISTRY: Final = Registry(
         snapshot.MANIFEST,
         guest.MANIFEST,
         schedule.MANIFEST,
-        vm_import.MANIFEST,
+        join.MANIFEST,
         metrics.MANIFEST,
         firewall.MANIFEST,
         ipam.MANIFEST,

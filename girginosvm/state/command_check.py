@@ -15,13 +15,13 @@ from girginosvm.core import codec, feature_levels
 from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope
 from girginosvm.state.log_entry_decoder import unknown_fields, unknown_nested_field
-from girginosvm.state.migrations import Migrations, MigrationStep
+from girginosvm.state.schema_changes import SchemaChanges, SchemaStep
 
 
 class CommandChecker:
     """Knows the commands, migrations and the highest feature level of this release. Thread-safe."""
 
-    def __init__(self, commands: Mapping[str, type[Command]], migrations: Migrations, supported_level: int) -> None:
+    def __init__(self, commands: Mapping[str, type[Command]], migrations: SchemaChanges, supported_level: int) -> None:
         self._commands, self._migrations, self._supported_level = commands, migrations, supported_level
 
     def reject_reason(self, data: bytes) -> str:
@@ -55,6 +55,6 @@ class CommandChecker:
             return f"{envelope.name}'s {nested}" if nested else ""
 
     def _steps_reject_reason(self, command: Command, name: str) -> str:
-        steps = (step for step in getattr(command, "steps", ()) if isinstance(step, MigrationStep))
+        steps = (step for step in getattr(command, "steps", ()) if isinstance(step, SchemaStep))
         unknown = self._migrations.first_unknown(steps)
         return f"{name} with migration {unknown}" if unknown else ""

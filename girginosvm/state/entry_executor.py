@@ -32,7 +32,7 @@ from girginosvm.state import feature_level, idempotency
 from girginosvm.state.event_chain import ChainHead, append_events
 from girginosvm.state.fingerprint import rows_digest
 from girginosvm.state.log_entry_decoder import CommandDecoder, unknown_fields
-from girginosvm.state.migrations import MigrateSchema, Migrations, MigrationStep
+from girginosvm.state.schema_changes import MigrateSchema, SchemaChanges, SchemaStep
 from girginosvm.state.sqlite import DETERMINISTIC_ERRORS, SqlAuthorizer, execute_control
 from girginosvm.state.tx import Tx
 
@@ -61,7 +61,7 @@ class EntryExecutor:
         db: apsw.Connection,
         authorizer: SqlAuthorizer,
         commands: Mapping[str, type[Command]],
-        migrations: Migrations,
+        migrations: SchemaChanges,
         log: Logger,
         *,
         supported_level: int,
@@ -218,7 +218,7 @@ class EntryExecutor:
         finally:
             self._authorizer.in_command = True
 
-    def _raise_level(self, level: int, steps: Iterable[MigrationStep]) -> tuple[str, ...]:
+    def _raise_level(self, level: int, steps: Iterable[SchemaStep]) -> tuple[str, ...]:
         """Raise the level and migrate the tables together: commands of the new level need the new tables."""
         feature_level.raise_to(self._db, level, self._supported_level)
         return self._migrations.run(self._db, steps)

@@ -33,8 +33,8 @@ from girginosvm.state import feature_level
 from girginosvm.state.checkpoints import Checkpoints
 from girginosvm.state.command_check import CommandChecker
 from girginosvm.state.entry_executor import EntryExecutor
-from girginosvm.state.migrations import MigrateSchema, Migrations, MigrationStep
 from girginosvm.state.reader import Reader
+from girginosvm.state.schema_changes import MigrateSchema, SchemaChanges, SchemaStep
 from girginosvm.state.snapshot import applied_position, copy_to, open_snapshot, page_size, restore_from
 from girginosvm.state.sqlite import SqlAuthorizer, execute_control, fetch_all, open_writer
 from girginosvm.state.tx import founding_incarnation
@@ -70,7 +70,7 @@ class SqliteStateMachine:
         commands: dict[str, type[Command]] = {**registry.commands, MigrateSchema.action.name: MigrateSchema}
         self._path = path
         self._authorizer = SqlAuthorizer()
-        self._migrations = Migrations(registry.features)
+        self._migrations = SchemaChanges(registry.features)
         self._registry, self._node = registry, node
         self._lock = threading.Lock()
         self.supported_level = registry.level
@@ -121,12 +121,12 @@ class SqliteStateMachine:
         body, level = codec.encode(MigrateSchema(steps=steps)), self._migrations.required_level(steps)
         return codec.encode_node_command(node, request_id, MigrateSchema.action.name, body, level=level)
 
-    def pending_migrations(self, level: int) -> tuple[MigrationStep, ...]:
+    def pending_migrations(self, level: int) -> tuple[SchemaStep, ...]:
         """The migrations up to a feature level that have not run yet."""
         with self._lock:
             return self._migrations.pending(self._db, level)
 
-    def dry_run_migrations(self, steps: Iterable[MigrationStep]) -> None:
+    def dry_run_migrations(self, steps: Iterable[SchemaStep]) -> None:
         """Run migrations and roll them back. Conflict ``migration-failed`` if they fail.
 
         Nothing is applied meanwhile, so this shows how long the real run will block.

@@ -11,7 +11,7 @@ import apsw
 import pytest
 
 from girginosvm.features.registry import REGISTRY
-from girginosvm.state.migrations import Migrations
+from girginosvm.state.schema_changes import SchemaChanges
 
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
@@ -27,12 +27,11 @@ SINGLE_NODE_FILES = (
     "source.py",
     "serial_log.py",
     "serial_log_transfer.py",
-    "step_runner.py",
+    "step_executor.py",
     "history_files.py",
-    "runners.py",
     "sampler.py",
     "shared_serial.py",
-    "task_runner.py",
+    "task_executor.py",
     "trial_vm.py",
     "user_data.py",
 )
@@ -127,7 +126,7 @@ def queries(source: str) -> Iterator[tuple[str, str]]:
 @pytest.fixture(scope="module")
 def tables() -> apsw.Connection:
     db = apsw.Connection(":memory:")
-    schema = Migrations(REGISTRY.features)
+    schema = SchemaChanges(REGISTRY.features)
     schema.initialize(db, "arch", REGISTRY.level)
     schema.run(db, schema.pending(db, REGISTRY.level))
     return db

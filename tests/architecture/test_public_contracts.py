@@ -28,7 +28,7 @@ from girginosvm.core.errors import Forbidden
 from girginosvm.core.fields import field_metadata
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http import openapi
-from girginosvm.state.migrations import Migrations
+from girginosvm.state.schema_changes import SchemaChanges
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 WRITE = os.environ.get("GOLDEN") == "write"
@@ -180,7 +180,7 @@ def describe_default(field: inspect.Field) -> str:
 
 def test_golden_database_schema() -> None:
     db = apsw.Connection(":memory:")
-    schema = Migrations(REGISTRY.features)
+    schema = SchemaChanges(REGISTRY.features)
     schema.initialize(db, "golden", REGISTRY.level)
     schema.run(db, schema.pending(db, REGISTRY.level))
     rows = db.execute("SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY tbl_name, type DESC, name")

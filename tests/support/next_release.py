@@ -18,7 +18,7 @@ import girginosvm
 from girginosvm.core.action import Command, Request, action
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.fields import field
-from girginosvm.core.registry import Feature, Migration, Registry
+from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.features import registry
 from girginosvm.features.node import commands
 from girginosvm.state.tx import Tx
@@ -76,8 +76,8 @@ def _upgrade_feature(feature: Feature) -> Feature:
     actions: list[type[Request]] = [
         SetDomain if request is commands.SetFailureDomain else request for request in feature.actions
     ]
-    migration = Migration(feature.migrations[-1].number + 1, NOTE_TABLE, level=LEVEL)
-    return msgspec.structs.replace(feature, actions=(*actions, CountNotes), migrations=(*feature.migrations, migration))
+    migration = SchemaChange(feature.schema[-1].number + 1, NOTE_TABLE, level=LEVEL)
+    return msgspec.structs.replace(feature, actions=(*actions, CountNotes), schema=(*feature.schema, migration))
 
 
 REGISTRY: Final = Registry(map(_upgrade_feature, registry.REGISTRY.features), level=LEVEL)

@@ -56,7 +56,7 @@ def record_members(log: LogRecorder) -> None:
     _record_joins(log)
     log.run(ReportInstallation(address="192.0.2.12", name="m2"), node=FIRST)
     log.run(ReportInstallation(address="192.0.2.13", problem="the host refused the password"), node=FIRST)
-    _record_vm_import(log)
+    _record_joining_vm(log)
     _record_removal(log)
     _record_ca_rotation(log)
     log.expect_refusal("member-gone", ReportMember(member=THIRD, name="m2", **FIRST_ADDRESSES), node=THIRD)
@@ -84,7 +84,7 @@ def _record_joins(log: LogRecorder) -> None:
     log.run(ReportMember(member=THIRD, name="m2", **SECOND_ADDRESSES), node=THIRD)
 
 
-def _record_vm_import(log: LogRecorder) -> None:
+def _record_joining_vm(log: LogRecorder) -> None:
     """The new member imports a VM that was running on it."""
     vm = msgspec.structs.replace(import_vm(THIRD), user_data="sealed:1:z")
     log.expect_refusal("not-your-row", vm)

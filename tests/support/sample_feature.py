@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
-from girginosvm.core.registry import Feature, Migration, Registry
+from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.state.tx import Tx
 
 _TABLES = """
@@ -19,7 +19,7 @@ CREATE TABLE toy (
 CREATE INDEX toy_order ON toy (created_index, id);
 CREATE TABLE shelf (n INTEGER PRIMARY KEY, name TEXT NOT NULL) STRICT;
 """
-MIGRATIONS = (Migration(1, _TABLES),)
+CHANGES = (SchemaChange(1, _TABLES),)
 
 
 def _toy(name: str) -> Any:
@@ -142,6 +142,6 @@ class PaintToy(Command, frozen=True, kw_only=True):
 SAMPLE_FEATURE = Feature(
     name="toy",
     actions=(MakeToy, HalfToy, BreakToy, OrderToys, ClearShelf, FillShelf, PaintToy),
-    migrations=MIGRATIONS,
+    schema=CHANGES,
 )
 REGISTRY = Registry((SAMPLE_FEATURE,))

@@ -16,6 +16,7 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.features.image.commands import RecordImage
+from girginosvm.features.join.commands import ImportVm, vms_to_import
 from girginosvm.features.membership.join_conflicts import cluster_network_name
 from girginosvm.features.membership.responses import (
     ImportedImage,
@@ -28,7 +29,6 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.definition import default_preset
 from girginosvm.features.network.service import all_networks
 from girginosvm.features.storage.commands import AddPool, ImportDisk
-from girginosvm.features.vm_import.commands import ImportVm, vms_to_import
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.arpguard import commands, migrations, queries
+from girginosvm.features.arpguard import commands, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -21,7 +21,7 @@ def _handlers() -> dict[Any, Any]:
 MANIFEST: Final = Feature(
     name="arpguard",
     actions=(queries.ListPins, commands.PinGateway, commands.UnpinGateway, commands.ReportViolations),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     # A wrong pin disconnects all VMs of a bridge, and its hosts if they use the same gateway.
     admin_permissions=("arpguard.change",),
     node_tables=("pin_violation",),

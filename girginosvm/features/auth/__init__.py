@@ -3,7 +3,7 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.auth import commands, migrations, queries, responses, sessions, token_commands
+from girginosvm.features.auth import commands, queries, responses, schema, sessions, token_commands
 
 MANIFEST: Final = Feature(
     name="auth",
@@ -34,7 +34,7 @@ MANIFEST: Final = Feature(
         sessions.CloseSession,
         sessions.ReplacePassword,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={responses.Identity: "Self", responses.UserResult: "Made"},
     admin_permissions=("token", "user"),
     event_messages={

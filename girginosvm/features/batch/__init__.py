@@ -3,10 +3,10 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.batch import commands, migrations, queries
+from girginosvm.features.batch import commands, queries, schema
 
 MANIFEST: Final = Feature(
     name="batch",
     actions=(*commands.COMMANDS, queries.ListBatchResults),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
 )

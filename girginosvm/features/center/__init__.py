@@ -3,7 +3,7 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.center import acme_commands, certificate_commands, commands, migrations, queries
+from girginosvm.features.center import acme_commands, certificate_commands, commands, queries, schema
 
 MANIFEST: Final = Feature(
     name="center",
@@ -24,7 +24,7 @@ MANIFEST: Final = Feature(
         acme_commands.ReportChallengePort,
         acme_commands.ReportAcmeFailure,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     # A center is promoted with a new administrator.
     admin_permissions=(
         "center.certificate",

@@ -3,8 +3,8 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.cluster import commands, migrations, responses
-from girginosvm.state.migrations import MigrationStep
+from girginosvm.features.cluster import commands, responses, schema
+from girginosvm.state.schema_changes import SchemaStep
 
 MANIFEST: Final = Feature(
     name="cluster",
@@ -15,8 +15,8 @@ MANIFEST: Final = Feature(
         commands.RecordRecovery,
         commands.RecoverCluster,
     ),
-    migrations=migrations.MIGRATIONS,
-    schema_names={MigrationStep: "Step", responses.LostMember: "GivenUp"},
+    schema=schema.CHANGES,
+    schema_names={SchemaStep: "Step", responses.LostMember: "GivenUp"},
     # A recovery decides which nodes form the cluster.
     admin_permissions=("cluster.recover",),
     event_messages={

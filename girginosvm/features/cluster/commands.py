@@ -15,7 +15,7 @@ from girginosvm.features.membership import service as membership
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.node import service as nodes
 from girginosvm.features.storage.commands import AddPool
-from girginosvm.state.migrations import MigrationStep
+from girginosvm.state.schema_changes import SchemaStep
 from girginosvm.state.tx import Tx
 
 Ids = Annotated[tuple[str, ...], field("Member IDs.", max_length=1000)]
@@ -99,7 +99,7 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True):
     level: Annotated[int, field("The new feature level.", ge=1, le=1_000_000)]
     voters: Ids
     reached: Ids
-    steps: Annotated[tuple[MigrationStep, ...], field("The migrations of that level.", max_length=1000)]
+    steps: Annotated[tuple[SchemaStep, ...], field("The migrations of that level.", max_length=1000)]
 
     def apply(self, tx: Tx) -> dict[str, Any]:
         if self.level <= tx.level:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.event import commands, migrations, queries, responses
+from girginosvm.features.event import commands, queries, responses, schema
 
 MANIFEST: Final = Feature(
     name="event",
@@ -15,7 +15,7 @@ MANIFEST: Final = Feature(
         commands.PruneHistory,
         commands.SetRetention,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={responses.VerifyResult: "Verified"},
     admin_permissions=("event.retain",),
     event_messages={

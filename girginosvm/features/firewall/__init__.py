@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.firewall import commands, groups, migrations, queries
+from girginosvm.features.firewall import commands, groups, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -36,7 +36,7 @@ MANIFEST: Final = Feature(
         groups.SetGroup,
         groups.RemoveGroup,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

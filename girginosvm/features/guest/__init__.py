@@ -22,7 +22,7 @@ MANIFEST: Final = Feature(
         access.AddSshKeys,
         access.SetGuestPassword,
     ),
-    migrations=cloud_init.MIGRATIONS,
+    schema=cloud_init.CHANGES,
     handlers=_handlers,
     event_messages={
         "vm.user-data-set": "user-data for the next rebuild of VM {name} was stored",

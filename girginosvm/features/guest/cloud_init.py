@@ -6,14 +6,14 @@ import msgspec
 
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;

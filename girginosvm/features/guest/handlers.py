@@ -1,4 +1,4 @@
-"""The preflight checks of this feature, and the runners of its tasks."""
+"""The preflight checks of this feature, and the handlers of its tasks."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, User
 from girginosvm.features.guest.network_reset import ResetNetworkTask
 from girginosvm.features.guest.rebuild import RebuildTask
 from girginosvm.features.image.service import file_name
-from girginosvm.features.snapshot.runners import create_snapshot
+from girginosvm.features.snapshot.handlers import create_snapshot
 from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.task_executor import TaskContext
 from girginosvm.features.vm.service import get_vm
-from girginosvm.features.vm.task_runner import TaskContext
 from girginosvm.features.vm.tasks import TaskResult
 from girginosvm.features.vm.user_data import normalize_user_data
 

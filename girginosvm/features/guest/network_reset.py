@@ -19,7 +19,7 @@ from girginosvm.state.tx import Tx
 
 
 class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
-    """Its runner only creates the snapshot."""
+    """Its handler only creates the snapshot."""
 
     kind = "vm.network-reset"
     pauses_guest = True

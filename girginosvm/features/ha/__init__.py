@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.ha import commands, failover, migrations, policy, policy_commands, queries
+from girginosvm.features.ha import commands, failover, policy, policy_commands, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -35,7 +35,7 @@ MANIFEST: Final = Feature(
         queries.ListFlaps,
         failover.DecideFailover,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={policy.Policy: "HaPolicy"},
     admin_permissions=("ha.arm",),
     node_tables=("ha_node_policy",),

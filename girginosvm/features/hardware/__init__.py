@@ -7,9 +7,9 @@ from girginosvm.features.hardware import commands, disks, interfaces
 
 
 def _handlers() -> dict[Any, Any]:
-    from girginosvm.features.hardware.runners import RUNNERS  # only the agent needs them
+    from girginosvm.features.hardware.handlers import HANDLERS  # only the agent needs them
 
-    return RUNNERS
+    return HANDLERS
 
 
 MANIFEST: Final = Feature(

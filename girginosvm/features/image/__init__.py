@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.image import commands, migrations, queries, responses
+from girginosvm.features.image import commands, queries, responses, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -26,7 +26,7 @@ MANIFEST: Final = Feature(
         commands.RemoveImage,
         commands.ReportImage,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={responses.ImageCopy: "Copy"},
     node_tables=(
         "image_copy",

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.registry import Feature, Migration
+from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.features.ipam import announcements, history, reservations, sync
 
 
@@ -32,7 +32,7 @@ MANIFEST: Final = Feature(
         announcements.AnnounceVm,
         announcements.ReportAnnouncement,
     ),
-    migrations=(Migration(1, announcements.TABLE, level=2),),
+    schema=(SchemaChange(1, announcements.TABLE, level=2),),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

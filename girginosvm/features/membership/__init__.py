@@ -7,10 +7,10 @@ from girginosvm.features.membership import (
     ca_rotation,
     commands,
     join_tokens,
-    migrations,
     removal,
     requests,
     responses,
+    schema,
     service,
 )
 
@@ -43,7 +43,7 @@ MANIFEST: Final = Feature(
         join_tokens.ListJoinTokens,
         join_tokens.RevokeJoinToken,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={
         responses.NodeInventory: "Brought",
         responses.ImportedVm: "BroughtVm",

@@ -33,7 +33,7 @@ from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.load_desired import arriving_vms, desired_generation
-from girginosvm.features.vm.step_runner import StepRunner
+from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
@@ -65,12 +65,12 @@ class MigrationReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
-        self._step_runner = StepRunner(context)
+        self._step_executor = StepExecutor(context)
         self._listening: dict[str, ChannelProcess] = {}  # for VMs that arrive, by their id
         self._log_receivers: dict[str, SerialLogReceiver] = {}  # likewise
         self._prepared: dict[str, DesiredVm] = {}  # likewise
         self._snapshot_receivers: dict[str, SnapshotReceiver] = {}  # likewise
-        self._source = MigrationSource(context, self._step_runner)
+        self._source = MigrationSource(context, self._step_executor)
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
@@ -166,13 +166,13 @@ class MigrationReconciler:
     async def _prepare(self, row: Row, vm: DesiredVm) -> None:
         migrations = self._context.host.migrations
         try:
-            await migrations.prepare_target(self._step_runner.domain_spec(vm))
+            await migrations.prepare_target(self._step_executor.domain_spec(vm))
             if any(disk.is_replicated for disk in vm.disks):
                 await wait_until_ready(self._context, vm.id)
             else:
                 for disk in vm.disks:
-                    await self._step_runner.run(vm, plans.EnsureVolume(disk))
-            await self._step_runner.run(vm, plans.EnsureSeed())
+                    await self._step_executor.run(vm, plans.EnsureVolume(disk))
+            await self._step_executor.run(vm, plans.EnsureSeed())
             if vm.id not in self._listening or not self._listening[vm.id].is_running:
                 sockets = migrations.sockets(vm.id, is_target=True)
                 if vm.id not in self._log_receivers:

@@ -33,7 +33,7 @@ from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm, desired_vms
-from girginosvm.features.vm.step_runner import StepRunner
+from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -49,9 +49,9 @@ _INTERRUPTED: Final = HostError("live-migration-failed", "girginosvm or libvirt 
 class MigrationSource:
     """Each method can be repeated after a crash."""
 
-    def __init__(self, context: NodeContext, step_runner: StepRunner) -> None:
+    def __init__(self, context: NodeContext, step_executor: StepExecutor) -> None:
         self._context = context
-        self._step_runner = step_runner
+        self._step_executor = step_executor
         # Migrations that may have begun to copy, by VM and generation.
         self._begun: set[tuple[str, int]] = set()
         self._is_first_round = True
@@ -163,7 +163,7 @@ class MigrationSource:
                 volume = msgspec.structs.replace(
                     old, path=path, format=disk.format, pool=pool, base="", full_copy=False
                 )
-                await self._step_runner.run(vm, plans.EnsureVolume(volume))
+                await self._step_executor.run(vm, plans.EnsureVolume(volume))
         spec = DiskCopySpec(
             vm=vm_id,
             generation=row["generation"],

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.network import commands, migrations, queries, responses, vpc
+from girginosvm.features.network import commands, queries, responses, schema, vpc
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -35,7 +35,7 @@ MANIFEST: Final = Feature(
         commands.RemoveNetwork,
         commands.ReportNetwork,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={responses.LeaseInfo: "Leased"},
     # A network changes how every host reaches others.
     admin_permissions=("network.create",),

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.node import commands, migrations, queries
+from girginosvm.features.node import commands, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -29,7 +29,7 @@ MANIFEST: Final = Feature(
         commands.SetFailureDomain,
         commands.ReportReachability,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={commands.CordonState: "Cordoned", commands.MaintenanceState: "Maintained"},
     node_tables=(
         "report",

@@ -3,14 +3,14 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.operation import commands, migrations, queries, responses
+from girginosvm.features.operation import commands, queries, responses, schema
 
 MANIFEST: Final = Feature(
     name="operation",
     resolvers={"operation": queries.resolve},
     object_names={"operation": "SELECT id, kind AS name FROM operation"},
     actions=(queries.ListOperations, queries.ShowOperation, commands.FailOperation),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={responses.ErrorInfo: "ProblemShown"},
     event_messages={
         "operation.given-up": "operation {kind} of {name} was marked as failed",

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.pinning import migrations, queries
+from girginosvm.features.pinning import queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -15,7 +15,7 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 MANIFEST: Final = Feature(
     name="pinning",
     actions=(queries.ListNumaNodes,),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     node_tables=("vm_pinning",),
     reconcilers=_reconcilers,
 )

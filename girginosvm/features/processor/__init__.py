@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.processor import commands, migrations, queries
+from girginosvm.features.processor import commands, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -22,7 +22,7 @@ MANIFEST: Final = Feature(
         commands.ResetDefaultCpuModel,
         commands.ReportProcessor,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     node_tables=("node_processor",),
     reconcilers=_reconcilers,
     event_messages={

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.replica import migrations, protection, queries, reports
+from girginosvm.features.replica import protection, queries, reports, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -21,7 +21,7 @@ MANIFEST: Final = Feature(
         protection.ReportProtected,
         protection.ReportUnprotected,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     node_tables=("replica",),
     reconcilers=_reconcilers,
     starts_without_quorum=True,

@@ -14,7 +14,7 @@ from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.load_desired import ReplicaRows, load_replicas
 from girginosvm.features.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replica.reports import ReportReplica
-from girginosvm.features.replica.step_runner import run_step
+from girginosvm.features.replica.step_executor import run_step
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.sqlite import Row
 

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.schedule import commands, migrations, queries
+from girginosvm.features.schedule import commands, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -17,7 +17,7 @@ MANIFEST: Final = Feature(
     resolvers={"schedule": queries.find_id},
     object_names={"schedule": "SELECT id, id AS name FROM schedule"},
     actions=(queries.ListSchedules, commands.AddSchedule, commands.RemoveSchedule, commands.RunSchedule),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     reconcilers=_reconcilers,
     event_messages={
         "schedule.added": "VM {name} got the schedule {what} at {cron}",

@@ -3,13 +3,13 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.snapshot import clone, commands, migrations, queries
+from girginosvm.features.snapshot import clone, commands, queries, schema
 
 
 def _handlers() -> dict[Any, Any]:
-    from girginosvm.features.snapshot.runners import RUNNERS  # only the agent needs them
+    from girginosvm.features.snapshot.handlers import HANDLERS  # only the agent needs them
 
-    return RUNNERS
+    return HANDLERS
 
 
 MANIFEST: Final = Feature(
@@ -22,7 +22,7 @@ MANIFEST: Final = Feature(
         commands.DeleteSnapshot,
         clone.CloneVm,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     handlers=_handlers,
     event_messages={
         "vm.snapshot-created": "snapshot {snapshot} of VM {name} was created",

@@ -32,7 +32,7 @@ class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
     """The clone does not start from disks that are half copied. After a failure it is deleted."""
 
     kind = "vm.clone"
-    has_runner = False
+    has_handler = False
 
     source: str
 

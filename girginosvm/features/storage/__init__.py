@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.storage import commands, migrations, queries, responses
+from girginosvm.features.storage import commands, queries, responses, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -27,7 +27,7 @@ MANIFEST: Final = Feature(
         commands.RemovePool,
         commands.ReportPool,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={
         responses.PoolOnNode: "PoolHere",
         responses.RetainedDisks: "KeptDisks",

@@ -7,12 +7,12 @@ from girginosvm.features.vm import (
     adoption,
     commands,
     desired_state,
-    migrations,
     placement_preview,
     power,
     queries,
     reports,
     responses,
+    schema,
     service,
     tasks,
 )
@@ -54,7 +54,7 @@ MANIFEST: Final = Feature(
         reports.ReportDiskSizes,
         tasks.ReportTask,
     ),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     schema_names={
         desired_state.ImportedDisk: "BroughtDisk",
         desired_state.ImportedNic: "BroughtNic",

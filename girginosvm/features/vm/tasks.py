@@ -25,17 +25,17 @@ _TYPES: Final[dict[str, type[Task]]] = {}
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
-    """Its runner is the handler of its type in a manifest. ``kind`` is that of its operation, and is stored."""
+    """A manifest names its handler. ``kind`` is that of its operation, and is stored."""
 
     kind: ClassVar[str]
     pauses_guest: ClassVar[bool] = False
-    has_runner: ClassVar[bool] = True  # false: the task of another VM ends it
+    has_handler: ClassVar[bool] = True  # false: the task of another VM ends it
 
     def __init_subclass__(cls) -> None:
         _TYPES[cls.kind] = cls
 
     def complete(self, tx: Tx, vm: Row, result: TaskResult) -> bool:
-        """Record what its runner has done. Returns whether the VM has to be defined or started again."""
+        """Record what its handler has done. Returns whether the VM has to be defined or started again."""
         return False
 
     def cancel(self, tx: Tx, vm: Row) -> None:

@@ -3,14 +3,14 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.vm_plan import commands, migrations, queries
+from girginosvm.features.vm_plan import commands, queries, schema
 
 MANIFEST: Final = Feature(
     name="plan",
     resolvers={"plan": queries.find_id},
     object_names={"plan": "SELECT name AS id, name FROM plan"},
     actions=(queries.ListPlans, commands.AddPlan, commands.RemovePlan),
-    migrations=migrations.MIGRATIONS,
+    schema=schema.CHANGES,
     admin_permissions=("plan.change",),
     event_messages={"plan.added": "plan {name} was added", "plan.removed": "plan {name} was deleted"},
 )

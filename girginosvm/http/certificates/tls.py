@@ -74,7 +74,7 @@ class CertificateStore:
         """Return a server context. ``reload`` updates it after a renewal.
 
         With ``request_client_certificate``, a client may show a certificate, which the cluster CA must have signed.
-        Nodes authenticate like this. For browsers use a context that requests none (``http.certificates.client_hello``).
+        Nodes authenticate like this. For browsers use a context that requests none (see ``client_hello``).
         """
         context = ignore_expiry(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
         context.minimum_version = ssl.TLSVersion.TLSv1_3

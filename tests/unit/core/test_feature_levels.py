@@ -21,7 +21,7 @@ from girginosvm.core.feature_levels import (
     newest_version,
 )
 from girginosvm.core.fields import field
-from girginosvm.core.registry import Feature, Migration, Registry
+from girginosvm.core.registry import Feature, Registry, SchemaChange
 
 NOW_MS = 100 * INACTIVE_AFTER_MS
 
@@ -254,9 +254,9 @@ def test_registry_rejects_invalid_levels() -> None:
         "Odd.size was added in version 2 and needs a default",
         "Odd.late: there is no version 9",
     ]
-    steps = (Migration(1, "", level=2), Migration(2, "", level=1), Migration(3, "", level=3))
+    steps = (SchemaChange(1, "", level=2), SchemaChange(2, "", level=1), SchemaChange(3, "", level=3))
     with pytest.raises(TypeError) as caught:
-        Registry((Feature(name="boat", migrations=steps),), level=2)
+        Registry((Feature(name="boat", schema=steps),), level=2)
     assert str(caught.value).split("; ") == [
         "boat: the levels of migrations only ever grow",
         "migration boat.3 needs level 3, this release has 2",

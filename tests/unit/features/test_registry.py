@@ -16,7 +16,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.feature_levels import validate_levels
 from girginosvm.core.fields import field
 from girginosvm.core.logger import Logger
-from girginosvm.core.registry import Feature, Migration, Registry
+from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.core.texts import messages
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.features.event.queries import ListEvents
@@ -74,8 +74,8 @@ def sample_feature(**changes: Any) -> Feature:
         **{
             "name": "label",
             "actions": (SetLabel,),
-            "migrations": (
-                Migration(
+            "schema": (
+                SchemaChange(
                     1, "CREATE TABLE node_label (node TEXT PRIMARY KEY, text TEXT NOT NULL) STRICT, WITHOUT ROWID;\n"
                 ),
             ),
@@ -138,8 +138,8 @@ def test_removing_a_node_deletes_its_rows(engine: Engine) -> None:
 
 def test_removing_a_node_skips_tables_of_a_higher_feature_level() -> None:
     higher = REGISTRY.level + 1
-    migration = Migration(1, "CREATE TABLE node_label (node TEXT PRIMARY KEY) STRICT;\n", level=higher)
-    engine = Engine(registry_with(sample_feature(migrations=(migration,)), level=higher), level=REGISTRY.level)
+    migration = SchemaChange(1, "CREATE TABLE node_label (node TEXT PRIMARY KEY) STRICT;\n", level=higher)
+    engine = Engine(registry_with(sample_feature(schema=(migration,)), level=higher), level=REGISTRY.level)
     engine.furnish()
     add_node(engine, OTHER_NODE)
     remove_other_node(engine)

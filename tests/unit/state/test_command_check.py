@@ -9,11 +9,11 @@ import pytest
 
 from girginosvm.core import codec
 from girginosvm.core.log_entries import Entry, UpgradeRequired
-from girginosvm.state.migrations import MigrateSchema, MigrationStep
+from girginosvm.state.schema_changes import MigrateSchema, SchemaStep
 from tests.unit.state.test_feature_level import CoatToy, CountCoats, Pair, pair
 
 __all__ = ["pair"]
-UNKNOWN = MigrationStep("coat", 99, "00")
+UNKNOWN = SchemaStep("coat", 99, "00")
 
 
 def encoded(pair: Pair, command: Any, *, at: int = 1, body: Any = None, **fields: Any) -> bytes:

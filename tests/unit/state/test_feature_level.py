@@ -17,10 +17,10 @@ from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.fields import field
 from girginosvm.core.log_entries import ApplyHalted, Entry, UpgradeRequired
 from girginosvm.core.logger import Logger
-from girginosvm.core.registry import Feature, Migration, Registry
+from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.fingerprint import fingerprint
-from girginosvm.state.migrations import MigrateSchema, MigrationStep
+from girginosvm.state.schema_changes import MigrateSchema, SchemaStep
 from girginosvm.state.state_machine import SqliteStateMachine
 from girginosvm.state.tx import Tx
 from tests.support.sample_feature import SAMPLE_FEATURE, MakeToy
@@ -35,7 +35,7 @@ class RaiseLevel(Command, frozen=True, kw_only=True):
     """Raise the level, whoever supports it."""
 
     level: int
-    steps: tuple[MigrationStep, ...] = ()
+    steps: tuple[SchemaStep, ...] = ()
     fail: bool = False
 
     def apply(self, tx: Tx) -> dict[str, Any]:
@@ -86,7 +86,7 @@ class OldCoatToy(Command, frozen=True, kw_only=True):
         return MakeToy(name=self.name).apply(tx)
 
 
-FIRST = Feature(name="coat", migrations=(Migration(1, "CREATE TABLE peg (n INTEGER PRIMARY KEY) STRICT"),))
+FIRST = Feature(name="coat", schema=(SchemaChange(1, "CREATE TABLE peg (n INTEGER PRIMARY KEY) STRICT"),))
 OLD = Registry((SAMPLE_FEATURE, msgspec.structs.replace(FIRST, actions=(RaiseLevel, OldCoatToy))), level=1)
 NEW = Registry(
     (
@@ -94,7 +94,7 @@ NEW = Registry(
         Feature(
             name="coat",
             actions=(RaiseLevel, CoatToy, CountCoats),
-            migrations=(*FIRST.migrations, Migration(2, LATER, level=2)),
+            schema=(*FIRST.schema, SchemaChange(2, LATER, level=2)),
         ),
     ),
     level=2,
@@ -214,7 +214,7 @@ def test_failed_level_change_changes_nothing(pair: Pair) -> None:
 
 
 def test_dry_run_finds_a_failing_migration(pair: Pair) -> None:
-    broken = Feature(name="coat", migrations=(*FIRST.migrations, Migration(2, "CREATE TABLE peg (n)", level=2)))
+    broken = Feature(name="coat", schema=(*FIRST.schema, SchemaChange(2, "CREATE TABLE peg (n)", level=2)))
     machine = SqliteStateMachine(
         pair.directory / "broken.db", Registry((SAMPLE_FEATURE, broken), level=2), Logger(), incarnation="harness"
     )

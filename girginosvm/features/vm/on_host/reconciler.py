@@ -25,9 +25,9 @@ from girginosvm.features.vm.on_host.host_state import HostState, observe_host, p
 from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vms, moving_vms
 from girginosvm.features.vm.on_host.report_diff import build_report, has_changed
 from girginosvm.features.vm.on_host.serial_log import remove_orphaned_logs, rotate
+from girginosvm.features.vm.on_host.step_executor import StepExecutor
+from girginosvm.features.vm.on_host.task_executor import TaskExecutor
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm, split_report
-from girginosvm.features.vm.step_runner import StepRunner
-from girginosvm.features.vm.task_runner import TaskRunner
 from girginosvm.features.vm.tasks import decode_task
 from girginosvm.features.work_queue import WorkQueue
 
@@ -88,8 +88,8 @@ class VmReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
-        self._step_runner = StepRunner(context)
-        self._task_runner = TaskRunner(context, self._step_runner)
+        self._step_executor = StepExecutor(context)
+        self._task_executor = TaskExecutor(context, self._step_executor)
         self._acceleration_known = False
         self._generations: dict[str, int] = {}
         self._local_states: dict[str, _LocalState] = {}
@@ -140,7 +140,7 @@ class VmReconciler:
     async def _observe(self, vms: tuple[DesiredVm, ...]) -> HostState:
         host = self._context.host
         if not self._acceleration_known:
-            self._step_runner.acceleration = (await host.facts.observe()).acceleration
+            self._step_executor.acceleration = (await host.facts.observe()).acceleration
             self._acceleration_known = True
         return await observe_host(host, vms)
 
@@ -212,8 +212,8 @@ class VmReconciler:
         state = self._local_state(vm)
         observed = self._observed_vm(vm, state, host)
         if vm.task is not None:
-            if decode_task(vm.task).has_runner and not observed.host_shuts_down:  # some tasks start a guest
-                queue.submit(vm.id, partial(self._task_runner.run, vm))
+            if decode_task(vm.task).has_handler and not observed.host_shuts_down:  # some tasks start a guest
+                queue.submit(vm.id, partial(self._task_executor.run, vm))
             return None
         # Without a quorum the database does not have the newest generation that was reached.
         generation = max(vm.reported_generation, state.done_generation)
@@ -352,7 +352,7 @@ class VmReconciler:
                 state.confirmed_generation = vm.generation
             return
         with self._cancellable(state, step):
-            await self._step_runner.run(vm, step)
+            await self._step_executor.run(vm, step)
         match step:
             case plans.EnsureSeed():
                 state.seed = _seed_inputs(vm)

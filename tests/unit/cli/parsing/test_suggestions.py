@@ -1,12 +1,12 @@
 """Suggestions for unknown commands and options."""
 
 import pytest
-from tests.unit.cli.test_arguments import parse_line
 
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import suggestions
+from tests.unit.cli.parsing.test_arguments import parse_line
 
 NAMES = [command["name"] for command in (*COMMANDS, *commands.LOCAL_COMMANDS)]
 

@@ -18,7 +18,7 @@ from girginosvm.core.errors import Unavailable
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED, encode_for_level
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
-from girginosvm.core.registry import Migration, Registry
+from girginosvm.core.registry import Registry, SchemaChange
 from girginosvm.daemon.raft_process.upgrade import UpgradeManager
 from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
@@ -40,9 +40,9 @@ HOUR_MS = 3_600_000
 def registry_with_failing_migration() -> Registry:
     """The next release, with a migration that fails."""
     features = {feature.name: feature for feature in NEXT_REGISTRY.features}
-    *before, last = features["node"].migrations
-    steps = (*before, Migration(last.number, "CREATE TABLE node (n)", level=NEXT_LEVEL))
-    features["node"] = msgspec.structs.replace(features["node"], migrations=steps)
+    *before, last = features["node"].schema
+    steps = (*before, SchemaChange(last.number, "CREATE TABLE node (n)", level=NEXT_LEVEL))
+    features["node"] = msgspec.structs.replace(features["node"], schema=steps)
     return Registry(features.values(), level=NEXT_LEVEL)
 
 
@@ -96,7 +96,7 @@ async def test_new_cluster_starts_at_the_level_of_its_release(tmp_path: Path) ->
         row["number"] for row in cluster.rows("SELECT number FROM migration WHERE room = 'node' ORDER BY number")
     ]
     assert numbers == [
-        step.number for feature in NEXT_REGISTRY.features if feature.name == "node" for step in feature.migrations
+        step.number for feature in NEXT_REGISTRY.features if feature.name == "node" for step in feature.schema
     ]
 
 

@@ -20,6 +20,7 @@ from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
+from girginosvm.features.join.commands import ImportVm
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
@@ -34,7 +35,6 @@ from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
-from girginosvm.features.vm_import.commands import ImportVm
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine

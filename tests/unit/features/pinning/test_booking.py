@@ -9,6 +9,7 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica
 from girginosvm.features.ha.facts import load_facts, load_vm
 from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.join.commands import vms_to_import
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
 from girginosvm.features.node.commands import ReportNode, ReportReachability
@@ -20,7 +21,6 @@ from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import StopVm
 from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm_import.commands import vms_to_import
 from girginosvm.features.vm_plan.commands import AddPlan, RemovePlan
 from tests.support.feature_engine import FACTS, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.join.commands import vms_to_import
 from girginosvm.features.node.queries import ShowNode
 from girginosvm.features.processor.commands import ResetDefaultCpuModel, SetDefaultCpuModel
 from girginosvm.features.processor.compatibility import name_features
@@ -20,7 +21,6 @@ from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.placement_preview import PreviewPlacement
 from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.tasks import ReportTask
-from girginosvm.features.vm_import.commands import vms_to_import
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import create_cluster, create_vm, find_pool

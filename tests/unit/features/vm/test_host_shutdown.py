@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import shutil
 
-from tests.unit.features.vm.test_reconciler import create, events_of, finished_state, harness, running, state
-
 from girginosvm.core.host.host_shutdown import STOP_REASON
 from girginosvm.features.ha.facts import load_vm
 from girginosvm.features.vm.power import StopVm
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_reconciler import ReconcilerHarness
+from tests.unit.features.vm.on_host.test_reconciler import create, events_of, finished_state, harness, running, state
 
 __all__ = ["harness"]
 

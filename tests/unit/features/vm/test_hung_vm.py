@@ -1,12 +1,12 @@
 """A VM whose QEMU does not answer: the real reconciler on a fake host."""
 
 import pytest
-from tests.unit.features.vm.test_reconciler import LONG_MS, events_of, finished_state, harness, running, state
 
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from tests.unit.features.vm.on_host.test_reconciler import LONG_MS, events_of, finished_state, harness, running, state
 from tests.unit.features.vm.test_tasks import do, show
 
 __all__ = ["harness"]

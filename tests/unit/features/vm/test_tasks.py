@@ -1,7 +1,6 @@
 """Work on a VM that is done once: the real reconciler on a fake host that fails or is slow."""
 
 import pytest
-from tests.unit.features.vm.test_reconciler import events_of, finished_state, harness, running, state
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import GIB
@@ -10,17 +9,18 @@ from girginosvm.features.guest.network_reset import ResetNetwork
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.join.commands import vms_to_import
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.on_host.load_desired import desired_vms
+from girginosvm.features.vm.on_host.step_executor import StepExecutor
+from girginosvm.features.vm.on_host.task_executor import TaskExecutor
 from girginosvm.features.vm.power import RebootVm, StopVm
 from girginosvm.features.vm.queries import ListVms, ShowVm
-from girginosvm.features.vm.step_runner import StepRunner
-from girginosvm.features.vm.task_runner import TaskRunner
-from girginosvm.features.vm_import.commands import vms_to_import
 from girginosvm.hypervisor.cloud_init_iso import read_iso
+from tests.unit.features.vm.on_host.test_reconciler import events_of, finished_state, harness, running, state
 
 __all__ = ["harness"]
 
@@ -111,7 +111,7 @@ async def test_node_with_old_database_does_not_revert_again(harness):
     await harness.wait_for(lambda: finished_state(harness, response), "the revert")
     before = events_of(harness, vm)
     with pytest.raises(Problem, match="has ended already"):
-        await TaskRunner(harness.context, StepRunner(harness.context)).run(old)
+        await TaskExecutor(harness.context, StepExecutor(harness.context)).run(old)
     assert events_of(harness, vm) == before
 
 

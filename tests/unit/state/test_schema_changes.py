@@ -9,8 +9,8 @@ from girginosvm.core import codec
 from girginosvm.core.errors import Conflict
 from girginosvm.core.log_entries import ApplyHalted, Entry
 from girginosvm.core.logger import Logger
-from girginosvm.core.registry import Feature, Migration, Registry
-from girginosvm.state.migrations import MigrateSchema, MigrationStep, checksum
+from girginosvm.core.registry import Feature, Registry, SchemaChange
+from girginosvm.state.schema_changes import MigrateSchema, SchemaStep, checksum
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.support.sample_feature import SAMPLE_FEATURE, MakeToy
 from tests.support.sample_state_machine import StateMachineHarness, code
@@ -21,7 +21,7 @@ ID = "01a00000-0000-7000-8000-000000000001"
 
 def release(*steps: str) -> Registry:
     """A release with the sample feature and another one with these steps."""
-    feature = Feature(name="room", migrations=tuple(Migration(number, sql) for number, sql in enumerate(steps, 1)))
+    feature = Feature(name="room", schema=tuple(SchemaChange(number, sql) for number, sql in enumerate(steps, 1)))
     return Registry((SAMPLE_FEATURE, feature))
 
 
@@ -29,11 +29,11 @@ def applied_steps(harness: StateMachineHarness) -> list[str]:
     return [f"{row['room']}.{row['number']}" for row in harness.rows("SELECT * FROM migration ORDER BY room, number")]
 
 
-def migrate(harness: StateMachineHarness, *steps: MigrationStep) -> None:
+def migrate(harness: StateMachineHarness, *steps: SchemaStep) -> None:
     harness.run(MigrateSchema(steps=steps))
 
 
-def proposed_steps(command: bytes | None) -> tuple[MigrationStep, ...]:
+def proposed_steps(command: bytes | None) -> tuple[SchemaStep, ...]:
     """The steps in a proposed command."""
     assert command is not None
     return msgspec.msgpack.decode(codec.decode_envelope(command).body, type=MigrateSchema).steps
@@ -114,11 +114,11 @@ def test_newer_release_uses_the_old_tables_before_the_migration(path: Path):
 @pytest.mark.parametrize(
     ("step", "message"),
     [
-        (MigrationStep("room", 1, "0" * 64), "upgrade this node"),
-        (MigrationStep("room", 3, ""), "migration between them is missing"),
+        (SchemaStep("room", 1, "0" * 64), "upgrade this node"),
+        (SchemaStep("room", 3, ""), "migration between them is missing"),
     ],
 )
-def test_changed_or_skipped_step_halts(path: Path, step: MigrationStep, message: str):
+def test_changed_or_skipped_step_halts(path: Path, step: SchemaStep, message: str):
     StateMachineHarness(path, release(FIRST)).close()
     third = release(FIRST, SECOND, "CREATE TABLE b (x INTEGER) STRICT")
     machine = SqliteStateMachine(path, third, Logger(), incarnation="harness")
@@ -170,9 +170,9 @@ def test_failing_step_in_the_log_halts_and_changes_nothing(path: Path):
     with pytest.raises(Conflict, match=r"room\.2 failed"):
         machine.migration_command(ID, "n1")
     steps = tuple(
-        MigrationStep(feature.name, migration.number, checksum(migration))
+        SchemaStep(feature.name, migration.number, checksum(migration))
         for feature in twice.features
-        for migration in feature.migrations
+        for migration in feature.schema
     )
     harness = StateMachineHarness(path.with_name("other.db"))
     entry = Entry(1, 1, harness.at_ms, "n1", (codec.encode(harness.envelope(MigrateSchema(steps=steps))),))

@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
+CHANGES: Final = (
     # ``cpu_model`` and ``machine_type`` are desired state. One that is empty is taken from the VM's next report.
     # ``observed`` is the reported GuestProcessor.
-    Migration(
+    SchemaChange(
         1,
         """
 CREATE TABLE node_processor (node TEXT PRIMARY KEY, processor TEXT NOT NULL) STRICT, WITHOUT ROWID;

@@ -9,10 +9,10 @@ known to lack writes. ``discards``: the node whose copy may be overwritten where
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE replica_set (

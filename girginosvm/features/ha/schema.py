@@ -6,10 +6,10 @@ from ``counted_from_ms`` on. The triggers complete the timeline of a failover.
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE ha_policy (

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE pool (
@@ -18,7 +18,7 @@ CREATE TABLE pool_found (
 ) STRICT, WITHOUT ROWID;
 """,
     ),
-    Migration(
+    SchemaChange(
         2,
         """
 CREATE TABLE disk_kept (
@@ -31,7 +31,7 @@ CREATE INDEX disk_kept_image ON disk_kept (image);
     ),
     # Space provisioned in a pool on a node, maintained by triggers here and in the vm feature. Pools on one file system
     # share its space, so nodes report the file system of each pool.
-    Migration(
+    SchemaChange(
         3,
         """
 ALTER TABLE pool_found ADD COLUMN filesystem TEXT NOT NULL DEFAULT '';
@@ -49,9 +49,9 @@ END;
 """,
     ),
     # For placement: the pools of a node that share a file system.
-    Migration(4, "CREATE INDEX pool_found_node ON pool_found (node, filesystem);\n"),
+    SchemaChange(4, "CREATE INDEX pool_found_node ON pool_found (node, filesystem);\n"),
     # Two pools may share a directory, so that an administrator can add one at the default pool's.
-    Migration(
+    SchemaChange(
         5,
         """
 CREATE TABLE pool_shared (
@@ -65,7 +65,7 @@ ALTER TABLE pool_shared RENAME TO pool;
         level=2,
     ),
     # Two nodes may each have a file of the same path.
-    Migration(
+    SchemaChange(
         6,
         """
 CREATE TABLE disk_kept_before AS SELECT * FROM disk_kept;
@@ -90,5 +90,5 @@ END;
         level=2,
     ),
     # Marks retained disks that their node has to delete.
-    Migration(7, "ALTER TABLE disk_kept ADD COLUMN deleting INTEGER NOT NULL DEFAULT 0;\n", level=2),
+    SchemaChange(7, "ALTER TABLE disk_kept ADD COLUMN deleting INTEGER NOT NULL DEFAULT 0;\n", level=2),
 )

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
 # Triggers that maintain the space and memory provisioned on nodes and in pools.
 _LOAD_TRIGGERS: Final = """CREATE TRIGGER vm_load_moved AFTER UPDATE OF node, memory_bytes, vcpu ON vm BEGIN
@@ -32,8 +32,8 @@ CREATE TRIGGER vm_disk_resized AFTER UPDATE OF pool, size_bytes ON vm_disk BEGIN
 END;
 """
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE vm (
@@ -72,9 +72,9 @@ CREATE TABLE vm_foreign (
 """,
     ),
     # Interfaces of adopted VMs have a bridge, but no network.
-    Migration(2, "ALTER TABLE vm_nic ADD COLUMN bridge TEXT NOT NULL DEFAULT ''"),
+    SchemaChange(2, "ALTER TABLE vm_nic ADD COLUMN bridge TEXT NOT NULL DEFAULT ''"),
     # The loads of nodes and pools are maintained by triggers, so that no command can forget to update them.
-    Migration(
+    SchemaChange(
         3,
         """
 INSERT INTO node_load SELECT node, sum(memory_bytes), sum(vcpu), count(*) FROM vm GROUP BY node;
@@ -93,9 +93,9 @@ END;
         + _LOAD_TRIGGERS,
     ),
     # For lists in order of name, and to find VMs by name without a project.
-    Migration(4, "CREATE INDEX vm_by_name ON vm (name, id);\n"),
+    SchemaChange(4, "CREATE INDEX vm_by_name ON vm (name, id);\n"),
     # Why a VM was placed on its node, and anti-affinity groups.
-    Migration(
+    SchemaChange(
         5,
         """
 CREATE TABLE placement (
@@ -109,10 +109,10 @@ CREATE INDEX vm_node ON vm (node, name, id);
 """,
     ),
     # Orphaned domains are listed with the unmanaged ones. When one is adopted, it continues with its generation.
-    Migration(6, "ALTER TABLE vm_foreign ADD COLUMN generation INTEGER NOT NULL DEFAULT 0;\n"),
+    SchemaChange(6, "ALTER TABLE vm_foreign ADD COLUMN generation INTEGER NOT NULL DEFAULT 0;\n"),
     # Adopted VMs on two nodes may have disks of the same path. The trigger of ``vm`` names vm_disk, so it is dropped
     # while that table is replaced.
-    Migration(
+    SchemaChange(
         7,
         """
 DROP TRIGGER vm_load_moved;
@@ -133,7 +133,7 @@ DROP TABLE vm_disk_before;
     ),
     # VMs that move to another node. Until the move is complete, they need memory and space on both nodes. What remains
     # on a node afterwards is in vm_leftover until it is deleted there.
-    Migration(
+    SchemaChange(
         8,
         """
 CREATE TABLE vm_migration (
@@ -164,7 +164,7 @@ END;
         level=2,
     ),
     # VMs that return to a node after its maintenance.
-    Migration(
+    SchemaChange(
         9,
         """
 CREATE TABLE vm_home (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
@@ -175,7 +175,7 @@ END;
         level=2,
     ),
     # vm_restart: VMs whose running guest lacks a part of their desired state, as their node reports it.
-    Migration(
+    SchemaChange(
         10,
         """
 CREATE TABLE vm_task (

@@ -15,8 +15,8 @@ from girginosvm.features.snapshot.clone import CopyDisksTask
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
-from girginosvm.features.vm.step_runner import disk_spec
-from girginosvm.features.vm.task_runner import TaskContext
+from girginosvm.features.vm.on_host.step_executor import disk_spec
+from girginosvm.features.vm.on_host.task_executor import TaskContext
 from girginosvm.features.vm.tasks import TaskResult
 
 
@@ -85,7 +85,7 @@ async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
                 await snapshots.delete(spec)
 
 
-RUNNERS: Final[dict[type, object]] = {
+HANDLERS: Final[dict[type, object]] = {
     CreateSnapshotTask: create_snapshot,
     RevertSnapshotTask: _revert,
     DeleteSnapshotsTask: _delete,

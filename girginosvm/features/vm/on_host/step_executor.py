@@ -27,7 +27,7 @@ def disk_spec(vm: DesiredVm, disk: DesiredDisk) -> DiskSpec:
     return DiskSpec(disk.path, disk.format, f"vd{letter}", serial=vm.disk_serial(disk))
 
 
-class StepRunner:
+class StepExecutor:
     """Runs steps of different VMs concurrently, with a limit for full copies of images."""
 
     def __init__(self, context: NodeContext) -> None:

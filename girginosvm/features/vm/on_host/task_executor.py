@@ -12,7 +12,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
-from girginosvm.features.vm.step_runner import StepRunner
+from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.tasks import ReportTask, Task, TaskResult, decode_task
 from girginosvm.state.reader import Reader
 
@@ -20,11 +20,11 @@ _POLL_S: Final = 0.2
 
 
 class TaskContext(NamedTuple):
-    """The first argument of a runner. The second is its task."""
+    """The first argument of a handler. The second is its task."""
 
     node: NodeContext
     vm: DesiredVm
-    steps: StepRunner
+    steps: StepExecutor
 
     async def wait_for_image(self, image: str) -> None:
         """Wait until this node has an image whose copy was requested. Raises HostError if that fails."""
@@ -45,13 +45,13 @@ async def wait_until(condition: Callable[[], Awaitable[bool]]) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-class TaskRunner:
+class TaskExecutor:
     """A result is kept until the log has it, so that a missing quorum does not repeat the work."""
 
-    def __init__(self, context: NodeContext, steps: StepRunner) -> None:
+    def __init__(self, context: NodeContext, steps: StepExecutor) -> None:
         self._context = context
         self._steps = steps
-        self._runners: dict[type[Task], Callable[[TaskContext, Any], Awaitable[TaskResult | None]]] = {}
+        self._handlers: dict[type[Task], Callable[[TaskContext, Any], Awaitable[TaskResult | None]]] = {}
         self._reports: dict[str, ReportTask] = {}
 
     async def run(self, vm: DesiredVm) -> None:
@@ -64,14 +64,14 @@ class TaskRunner:
         del self._reports[vm.id]
 
     async def _carry_out(self, vm: DesiredVm, task: Task, index: int) -> ReportTask:
-        self._runners = self._runners or REGISTRY.handlers(Task)
+        self._handlers = self._handlers or REGISTRY.handlers(Task)
         report = partial(ReportTask, vm=vm.id, node=self._context.node, task=index)
         if task.pauses_guest:  # after a crash the guest does not wait for a quorum
             await self._context.host.snapshots.resume_guest(vm.id)
         await self._context.propose(report())
         self._context.log.info("vm.task", vm=vm.name, kind=task.kind)
         try:
-            result = await self._runners[type(task)](TaskContext(self._context, vm, self._steps), task)
+            result = await self._handlers[type(task)](TaskContext(self._context, vm, self._steps), task)
         except Exception as error:  # also a bug: a task that never ends would keep users from their VM
             problem = error if isinstance(error, Problem) else InternalError("internal-error", repr(error))
             if problem.code in TRANSIENT_ERRORS:

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE node (
@@ -18,7 +18,7 @@ CREATE TABLE node (
     ),
     # Memory and CPUs provisioned to the VMs of a node, maintained by triggers of the vm feature. Placement then reads
     # one row for each node.
-    Migration(
+    SchemaChange(
         2,
         """
 CREATE TABLE node_load (
@@ -27,7 +27,7 @@ CREATE TABLE node_load (
 """,
     ),
     # The number of each node's last report on each subject.
-    Migration(
+    SchemaChange(
         3,
         """
 CREATE TABLE report (
@@ -37,7 +37,7 @@ CREATE TABLE report (
     ),
     # What users set for a node. A cordon can have several holders: a user, maintenance and a drain. The node gets new
     # VMs when the last of them has ended.
-    Migration(
+    SchemaChange(
         4,
         """
 CREATE TABLE node_cordon (
@@ -49,7 +49,7 @@ CREATE INDEX report_node ON report (node);
 """,
     ),
     # The release of each node, and the highest feature level that it supports (``core.feature_levels``).
-    Migration(
+    SchemaChange(
         5,
         """
 CREATE TABLE node_release (
@@ -58,15 +58,15 @@ CREATE TABLE node_release (
 """,
     ),
     # Nodes that the leader cannot reach. They get no new VMs.
-    Migration(
+    SchemaChange(
         6,
         """
 CREATE TABLE node_away (node TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 """,
     ),
     # Whether the running VMs move to other nodes as long as the cordon lasts.
-    Migration(7, "ALTER TABLE node_cordon ADD COLUMN moves_vms INTEGER NOT NULL DEFAULT 0;\n", level=2),
-    Migration(
+    SchemaChange(7, "ALTER TABLE node_cordon ADD COLUMN moves_vms INTEGER NOT NULL DEFAULT 0;\n", level=2),
+    SchemaChange(
         8,
         """
 CREATE TABLE node_capability (

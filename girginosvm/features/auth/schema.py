@@ -2,13 +2,13 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
 # In `sign_in_attempt`, a row without an email counts the attempts of an address over all accounts. From feature level 2
 # on, a row without an address counts the attempts for an account over all addresses. `sign_in_source` has the addresses
 # from which a user has signed in.
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE user (
@@ -34,7 +34,7 @@ CREATE TABLE sign_in_attempt (
 ) STRICT, WITHOUT ROWID;
 """,
     ),
-    Migration(
+    SchemaChange(
         2,
         """
 CREATE TABLE sign_in_source (

@@ -2,14 +2,14 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
 # A VM has a row for its node, for the target of its migration, and for the node with the other copy of its disks.
 _RELEASE: Final = """DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
     UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);"""
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         f"""
 CREATE TABLE vm_pinning (

@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
+CHANGES: Final = (
     # ``booked_bytes``: the data that the disks had, which the snapshot keeps when the guest overwrites it. It is booked
     # in ``pool`` on ``node``. ``hardware``: what saved memory depends on. ``schedule``: the one that has made it.
-    Migration(
+    SchemaChange(
         1,
         """
 CREATE TABLE snapshot (
@@ -29,5 +29,5 @@ END;
         level=2,
     ),
     # The GuestProcessor of the guest in saved memory; empty without memory, or if it is not known.
-    Migration(2, "ALTER TABLE snapshot ADD COLUMN processor TEXT NOT NULL DEFAULT '';\n", level=3),
+    SchemaChange(2, "ALTER TABLE snapshot ADD COLUMN processor TEXT NOT NULL DEFAULT '';\n", level=3),
 )

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE image (
@@ -20,7 +20,7 @@ CREATE TABLE image_gone (id TEXT PRIMARY KEY, format TEXT NOT NULL, node TEXT NO
     ),
     # Images belong to the cluster, and each copy on a node has a row of its own. A deleted image may leave files on
     # several nodes.
-    Migration(
+    SchemaChange(
         2,
         """
 CREATE TABLE image_copy (
@@ -38,5 +38,5 @@ INSERT INTO image_gone SELECT id, node, format FROM image_gone_before;
 DROP TABLE image_gone_before;
 """,
     ),
-    Migration(3, "ALTER TABLE image ADD COLUMN is_iso INTEGER NOT NULL DEFAULT 0;\n", level=2),
+    SchemaChange(3, "ALTER TABLE image ADD COLUMN is_iso INTEGER NOT NULL DEFAULT 0;\n", level=2),
 )

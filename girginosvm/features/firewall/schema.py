@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE firewall (

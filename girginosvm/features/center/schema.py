@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE center (
@@ -19,7 +19,7 @@ CREATE TABLE center_found (
     ),
     # The certificate that all centers serve. Without a row, each one has its own of the cluster's CA. The other tables
     # are for orders by ACME: the account, what the centers answer to the CA, and whether they can.
-    Migration(
+    SchemaChange(
         2,
         """
 CREATE TABLE center_certificate (

@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
+CHANGES: Final = (
     # member_gone keeps the ids of former members for ever: they must never be admitted again.
-    Migration(
+    SchemaChange(
         1,
         """
 CREATE TABLE member (
@@ -27,10 +27,10 @@ CREATE TABLE authority (
 """,
     ),
     # A drained member keeps the log and gives its vote away, so that the host can be switched off without any effect.
-    Migration(2, "ALTER TABLE member ADD COLUMN drained INTEGER NOT NULL DEFAULT 0;\n"),
+    SchemaChange(2, "ALTER TABLE member ADD COLUMN drained INTEGER NOT NULL DEFAULT 0;\n"),
     # One CA is used. A newer one is offered until every member trusts it; an older one is trusted until no member uses
     # a certificate of it. Each comes with a cluster key, which is encrypted with the key before.
-    Migration(
+    SchemaChange(
         3,
         """
 CREATE TABLE ca (
@@ -45,12 +45,12 @@ CREATE TABLE member_trust (
 """,
     ),
     # The operators' leader preference.
-    Migration(
+    SchemaChange(
         4,
         "ALTER TABLE member ADD COLUMN lead TEXT NOT NULL DEFAULT '' CHECK (lead IN ('', 'first', 'any', 'last'));\n",
     ),
     # A revoked token stays in the table until it is old.
-    Migration(5, "ALTER TABLE join_token ADD COLUMN revoked_at_ms INTEGER;\n"),
+    SchemaChange(5, "ALTER TABLE join_token ADD COLUMN revoked_at_ms INTEGER;\n"),
     # The leader preference of a lost member, for the case that its host returns under another id.
-    Migration(6, "ALTER TABLE member_gone ADD COLUMN lead TEXT NOT NULL DEFAULT '';\n"),
+    SchemaChange(6, "ALTER TABLE member_gone ADD COLUMN lead TEXT NOT NULL DEFAULT '';\n"),
 )

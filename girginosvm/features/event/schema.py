@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
+CHANGES: Final = (
     # Position and chain hash of the last deleted event, and the number of events ever deleted.
-    Migration(
+    SchemaChange(
         1,
         """
 CREATE TABLE event_anchor (
@@ -15,7 +15,7 @@ CREATE TABLE event_anchor (
 ) STRICT;
 """,
     ),
-    Migration(
+    SchemaChange(
         2,
         """
 CREATE TABLE retention (

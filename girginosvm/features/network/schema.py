@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE network (
@@ -21,9 +21,9 @@ CREATE INDEX lease_vm ON lease (vm, nic);
 """,
     ),
     # For the list of leases, in order of address over all networks.
-    Migration(2, "CREATE INDEX lease_order ON lease (address, text);\n"),
+    SchemaChange(2, "CREATE INDEX lease_order ON lease (address, text);\n"),
     # Networks that a node cannot set up, with the reason.
-    Migration(
+    SchemaChange(
         3,
         """
 CREATE TABLE network_problem (
@@ -39,7 +39,7 @@ END;
         level=2,
     ),
     # Each host has its own instance of a NAT network, so imported VMs on different hosts may have the same address.
-    Migration(
+    SchemaChange(
         4,
         """
 CREATE TABLE lease_2 (
@@ -56,7 +56,7 @@ CREATE INDEX lease_order ON lease (address, mac);
     ),
     # VLANs, routed networks, VPCs and IPv6. ``number`` names a network in the kernel. ``addresses`` lists single ones.
     # A heartbeat replaces the row of its node, so no trigger of that table can delete problems.
-    Migration(
+    SchemaChange(
         5,
         """
 DROP TRIGGER network_problem_node_gone;

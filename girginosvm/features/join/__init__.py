@@ -3,10 +3,10 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.vm_import import commands
+from girginosvm.features.join import commands
 
 MANIFEST: Final = Feature(
-    name="vm_import",
+    name="join",
     actions=(commands.ImportVm,),
     event_messages={"vm.brought": "VM {name} joined the cluster with its node"},
 )

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from girginosvm.core.registry import Migration
+from girginosvm.core.registry import SchemaChange
 
-MIGRATIONS: Final = (
-    Migration(
+CHANGES: Final = (
+    SchemaChange(
         1,
         """
 CREATE TABLE operation (
@@ -20,9 +20,11 @@ CREATE INDEX operation_subject ON operation (subject_id, state);
 """,
     ),
     # For deleting old operations: those that have ended, oldest first.
-    Migration(2, "CREATE INDEX operation_ended ON operation (finished_at_ms, id) WHERE finished_at_ms IS NOT NULL;\n"),
+    SchemaChange(
+        2, "CREATE INDEX operation_ended ON operation (finished_at_ms, id) WHERE finished_at_ms IS NOT NULL;\n"
+    ),
     # Version 1 of the commands that remove a node did not end its operations.
-    Migration(
+    SchemaChange(
         3,
         """
 UPDATE operation SET state = 'failed', step = 'failed', problem_code = 'node-removed',

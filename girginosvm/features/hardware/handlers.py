@@ -16,8 +16,8 @@ from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
-from girginosvm.features.vm.step_runner import disk_spec
-from girginosvm.features.vm.task_runner import TaskContext, wait_until
+from girginosvm.features.vm.on_host.step_executor import disk_spec
+from girginosvm.features.vm.on_host.task_executor import TaskContext, wait_until
 
 _NETWORK_TIMEOUT_S: Final = 60
 
@@ -75,7 +75,7 @@ async def _detach_interface(work: TaskContext, task: DetachInterfaceTask) -> Non
     await _update(work, replace(work.vm, nics=tuple(nic for nic in work.vm.nics if nic.mac != task.mac)))
 
 
-RUNNERS: Final[dict[type, object]] = {
+HANDLERS: Final[dict[type, object]] = {
     ApplyOptions: _apply_options,
     AttachDiskTask: _attach_disk,
     GrowDiskTask: _grow_disk,

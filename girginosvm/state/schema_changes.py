@@ -23,13 +23,13 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.log_entries import ApplyHalted, UpgradeRequired
-from girginosvm.core.registry import Feature, Migration
+from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.state import feature_level
 from girginosvm.state.schema import BOOTSTRAP
 from girginosvm.state.sqlite import fetch_all
 
 
-class MigrationStep(msgspec.Struct, frozen=True, rename={"feature": "room"}):
+class SchemaStep(msgspec.Struct, frozen=True, rename={"feature": "room"}):
     """One step: its feature, its number and the checksum of its SQL."""
 
     feature: str
@@ -44,26 +44,26 @@ class MigrationStep(msgspec.Struct, frozen=True, rename={"feature": "room"}):
 class MigrateSchema(Command, frozen=True, kw_only=True):
     """Runs these migrations on every node, between the same two log entries."""
 
-    steps: tuple[MigrationStep, ...]
+    steps: tuple[SchemaStep, ...]
 
     def apply(self, tx: Any) -> object:
         """Never called: the state machine runs the steps, since only it knows them."""
         raise TypeError("the state machine runs MigrateSchema")
 
 
-def checksum(step: Migration) -> str:
+def checksum(step: SchemaChange) -> str:
     """SHA-256 of the step's SQL. A released step is never edited."""
     return hashlib.sha256(step.sql.encode()).hexdigest()
 
 
-class Migrations:
+class SchemaChanges:
     """All steps of this release, in the order of the registry."""
 
     def __init__(self, features: Iterable[Feature]) -> None:
         self._steps = {
-            MigrationStep(feature.name, migration.number, checksum(migration)): migration
+            SchemaStep(feature.name, migration.number, checksum(migration)): migration
             for feature in features
-            for migration in feature.migrations
+            for migration in feature.schema
         }
 
     def initialize(self, db: apsw.Connection, incarnation: str, supported: int) -> None:
@@ -96,22 +96,22 @@ class Migrations:
         """A step has run, so there are tables for the commands of features."""
         return bool(fetch_all(db, "SELECT 1 FROM migration LIMIT 1"))
 
-    def pending(self, db: apsw.Connection, level: int) -> tuple[MigrationStep, ...]:
+    def pending(self, db: apsw.Connection, level: int) -> tuple[SchemaStep, ...]:
         """The steps up to a feature level that have not run yet, in order."""
         applied = set(_applied_steps(db))
         return tuple(
             step for step, migration in self._steps.items() if migration.level <= level and step not in applied
         )
 
-    def first_unknown(self, steps: Iterable[MigrationStep]) -> str:
+    def first_unknown(self, steps: Iterable[SchemaStep]) -> str:
         """The first of these steps that this release does not have; "" if it has all."""
         return next((str(step) for step in steps if step not in self._steps), "")
 
-    def required_level(self, steps: Iterable[MigrationStep]) -> int:
+    def required_level(self, steps: Iterable[SchemaStep]) -> int:
         """The feature level that these steps of this release need."""
         return max((self._steps[step].level for step in steps), default=1)
 
-    def run(self, db: apsw.Connection, steps: Iterable[MigrationStep]) -> tuple[str, ...]:
+    def run(self, db: apsw.Connection, steps: Iterable[SchemaStep]) -> tuple[str, ...]:
         """Run steps inside the caller's transaction and return the names of those that ran.
 
         Steps that have run already are skipped: two leaders may have proposed the same. ApplyHalted if this release
@@ -140,6 +140,6 @@ class Migrations:
         return tuple(ran)
 
 
-def _applied_steps(db: apsw.Connection) -> list[MigrationStep]:
+def _applied_steps(db: apsw.Connection) -> list[SchemaStep]:
     rows = fetch_all(db, "SELECT room AS feature, number, checksum FROM migration ORDER BY room, number")
-    return [MigrationStep(**row) for row in rows]
+    return [SchemaStep(**row) for row in rows]

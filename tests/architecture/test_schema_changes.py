@@ -1,4 +1,4 @@
-"""Migrations are append-only: a step in the golden file is never edited, moved or removed.
+"""SchemaChanges are append-only: a step in the golden file is never edited, moved or removed.
 
 `make golden` adds new steps at the end and changes no line. A step that has not been released may be edited: delete its
 line from the file by hand, and mention it in the review.
@@ -12,8 +12,8 @@ import pytest
 
 from girginosvm.core.registry import Feature
 from girginosvm.features.registry import REGISTRY
-from girginosvm.state.migrations import checksum
 from girginosvm.state.schema import BOOTSTRAP
+from girginosvm.state.schema_changes import checksum
 
 GOLDEN = Path(__file__).parents[1] / "golden/migrations.txt"
 
@@ -24,7 +24,7 @@ def current_steps() -> list[str]:
     return lines + [
         f"{feature.name}.{step.number} {checksum(step)}" + (f" level {step.level}" if step.level > 1 else "")
         for feature in REGISTRY.features
-        for step in feature.migrations
+        for step in feature.schema
     ]
 
 
@@ -41,4 +41,4 @@ def test_released_migrations_match_golden_file() -> None:
 
 @pytest.mark.parametrize("feature", REGISTRY.features, ids=lambda feature: feature.name)
 def test_migrations_are_numbered_without_gaps(feature: Feature) -> None:
-    assert [step.number for step in feature.migrations] == list(range(1, len(feature.migrations) + 1))
+    assert [step.number for step in feature.schema] == list(range(1, len(feature.schema) + 1))

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import queue
 import time
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
@@ -21,7 +21,8 @@ from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unavailable
 from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_position, verify_from, verify_tail
 from girginosvm.state.fingerprint import rows_digest
-from girginosvm.state.sqlite import Row, fetch_all, open_reader
+from girginosvm.state.records import Database
+from girginosvm.state.sqlite import open_reader
 
 T = TypeVar("T")
 
@@ -48,7 +49,7 @@ MAX_INLINE_READ_S: Final = 0.004  # how long a read may block the event loop
 _MAX_CACHED: Final = 32
 
 
-class Reader:
+class Reader(Database):
     """What a query reads from: one consistent state, the one after entry ``applied_index``."""
 
     def __init__(self, db: apsw.Connection) -> None:
@@ -82,15 +83,6 @@ class Reader:
     def level(self) -> int:
         """The active feature level."""
         return self._read_position().level
-
-    def all(self, sql: str, params: Iterable[Any] = ()) -> list[Row]:
-        """All rows as dictionaries."""
-        return fetch_all(self._db, sql, params)
-
-    def one(self, sql: str, params: Iterable[Any] = ()) -> Row | None:
-        """The first row, or None."""
-        rows = fetch_all(self._db, sql, params)
-        return rows[0] if rows else None
 
     def row_version(self, table: str, column: str, value: str) -> ExpectedRows:
         """The current version of these rows. A command with it is applied only if they have not changed."""

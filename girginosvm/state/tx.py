@@ -14,7 +14,8 @@ from girginosvm.core import ids
 from girginosvm.core.access import Actor
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Problem
-from girginosvm.state.sqlite import Row, fetch_all
+from girginosvm.state.records import Database
+from girginosvm.state.sqlite import fetch_all
 
 
 @cache
@@ -33,7 +34,7 @@ class Event(msgspec.Struct, frozen=True):
     fields: dict[str, Any]
 
 
-class Tx:
+class Tx(Database):
     """Everything that a command may use: the rows, its request, and the index and time of its log entry.
 
     Deterministic: every replica that runs the same command with the same arguments writes the same rows.
@@ -107,15 +108,6 @@ class Tx:
         """A new id, the same on every replica: UUIDv5 of the request id and a counter."""
         self._id_count += 1
         return ids.derive_uuid(self._envelope.request_id, self._id_count)
-
-    def all(self, sql: str, params: Iterable[Any] = ()) -> list[Row]:
-        """All rows. If there can be several, ORDER BY must end with a unique key."""
-        return fetch_all(self._db, sql, params)
-
-    def one(self, sql: str, params: Iterable[Any] = ()) -> Row | None:
-        """The first row, or None."""
-        rows = fetch_all(self._db, sql, params)
-        return rows[0] if rows else None
 
     def execute(self, sql: str, params: Iterable[Any] = ()) -> int:
         """Run a statement and return the number of changed rows."""

@@ -1,0 +1,97 @@
+"""The rows of the tables of VMs as records, and the functions that load them."""
+
+from __future__ import annotations
+
+from girginosvm.state.records import Database, Record
+
+
+class Vm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed"}):
+    """The desired state of a VM."""
+
+    id: str
+    created_index: int
+    name: str
+    project: str
+    node: str
+    generation: int
+    power: str  # on or off
+    stop_mode: str
+    stop_by_ms: int
+    reboots: int  # the number of reboots that were ever requested
+    reboot_force: bool
+    deletion: str  # empty, or what the requested deletion does with the disks: keep or purge
+    adopted: bool
+    vcpu: int
+    memory_bytes: int
+    firmware: str
+    image: str
+    image_name: str
+    ssh_keys: str  # a list in JSON
+    user_data: str  # encrypted
+    tags: str  # a list in JSON
+    notes: str
+    external_id: str
+    created_at_ms: int
+    anti_affinity: str
+    anti_affinity_soft: bool
+
+
+class Disk(Record, frozen=True, kw_only=True):
+    """One disk of a VM. ``pool`` is empty if the disk of an adopted VM is in no pool."""
+
+    vm: str
+    n: int
+    pool: str
+    path: str
+    format: str
+    size_bytes: int
+    image: str
+    image_format: str
+    full_copy: bool
+
+
+class Nic(Record, frozen=True, kw_only=True):
+    """One network interface of a VM. That of an adopted VM has a ``bridge`` in place of a ``network``."""
+
+    vm: str
+    n: int
+    network: str
+    mac: str
+    address: str
+    tap: str
+    bridge: str
+
+
+class Observed(Record, frozen=True, kw_only=True):
+    """The state of a VM as its node has last reported it."""
+
+    vm: str
+    state: str
+    reason: str
+    generation: int
+    reboots: int
+    acceleration: str
+    agent: bool
+    problem_code: str
+    problem: str
+    at_ms: int
+
+
+def find_vm(db: Database, vm: str) -> Vm | None:
+    """Return the VM with this ID, or None."""
+    return db.load_one(Vm, "SELECT * FROM vm WHERE id = ?", (vm,))
+
+
+def disks_of(db: Database, vm: str) -> list[Disk]:
+    """Return the disks of a VM in the order of their numbers."""
+    return db.load(Disk, "SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
+
+
+def nics_of(db: Database, vm: str) -> list[Nic]:
+    """Return the network interfaces of a VM in the order of their numbers."""
+    return db.load(Nic, "SELECT * FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))
+
+
+def find_observed(db: Database, vm: str) -> Observed | None:
+    """Return the observed state of a VM, or None if its node has not reported yet."""
+    return db.load_one(Observed, "SELECT * FROM vm_found WHERE vm = ?", (vm,))

@@ -59,6 +59,7 @@ NONDETERMINISTIC_MODULES = {
 }
 # Functions whose result depends on the order of their argument.
 ORDER_DEPENDENT_FUNCTIONS = {"list", "tuple", "enumerate", "iter", "next", "map", "zip", "join", "encode"}
+QUERY_METHODS = {"all": "all", "load": "all", "column": "all", "one": "one", "load_one": "one", "value": "one"}
 # Queries with one row for any table, or with the same result in any order of rows.
 UNAMBIGUOUS_QUERY = re.compile(
     r"SELECT (1|count\(\*\)|min\(|max\(|sum\(|ifnull\(sum\()[^,]*(,[^,]*(sum|min|max)\()*", re.S
@@ -113,14 +114,14 @@ def set_iterations(source: str) -> list[int]:
 
 
 def queries(source: str) -> Iterator[tuple[str, str]]:
-    """Yield (method, SQL) for each call of ``tx.all`` and ``tx.one``."""
+    """Yield (method, SQL) for each query of ``tx``. The method is ``one`` if only the first row is used."""
     for node in ast.walk(ast.parse(source)):
         if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.args):
             continue
-        if node.func.attr in ("all", "one") and ast.unparse(node.func.value) == "tx":
-            first = node.args[0]
+        if node.func.attr in QUERY_METHODS and ast.unparse(node.func.value) == "tx":
+            first = node.args[node.func.attr.startswith("load")]
             assert isinstance(first, ast.Constant), f"line {node.lineno}: SQL that this test cannot read"
-            yield node.func.attr, str(first.value)
+            yield QUERY_METHODS[node.func.attr], str(first.value)
 
 
 @pytest.fixture(scope="module")

@@ -1,5 +1,6 @@
 """What every test run has: unit tests first, a skipped test fails the run, and closing lines name the levels run.
 
+A test of a known fault is marked `xfail`: it may fail, and fails the run as soon as it passes.
 With pytest-xdist the workers collect and run the tests, and the first process reports them.
 """
 
@@ -46,6 +47,11 @@ def level_of(item: pytest.Item) -> str:
     return next((level for level in reversed(LEVELS) if level in marks), "unit")
 
 
+def is_skipped(report: pytest.TestReport) -> bool:
+    """Whether a test was left out. pytest also reports an expected failure (xfail) as skipped, although it ran."""
+    return report.skipped and not hasattr(report, "wasxfail")
+
+
 class FileScheduling(LoadScopeScheduling):
     """Runs the tests of a file in one process, unless they are independent, so that what they share starts once."""
 
@@ -69,7 +75,7 @@ class LevelReport:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "setup":
             self._run[dict(report.user_properties)["level"]] += 1
-        if report.skipped:
+        if is_skipped(report):
             self._skipped.append(report.nodeid)
 
     def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
@@ -98,7 +104,7 @@ class FailureList:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._reported.add(report.nodeid)
-        if not report.passed:
+        if report.failed or is_skipped(report):
             self._failed.add(scope_of(report.nodeid))
             errors = [line for line in report.longreprtext.splitlines() if line.startswith("E ")]
             self._config.get_terminal_writer().line(f"\nfailed: {report.nodeid} {''.join(errors[:1])[:300]}")

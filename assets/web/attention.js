@@ -9,7 +9,7 @@ import {
   unreachableSince,
 } from "./cluster_state.js";
 import { usageLevel } from "./components/capacity.js";
-import { isBatch, operationTitle } from "./components/operations_drawer.js";
+import { isBatch, operationTitle } from "./components/frame/operations_drawer.js";
 import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
 import { bytes, duration, errorText, language, mebibytes, number, t } from "./i18n.js";

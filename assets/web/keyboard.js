@@ -1,7 +1,7 @@
 // Keyboard shortcuts that work on every page.
-import { openPalette } from "./components/command_palette.js";
-import { dialog } from "./components/dialog.js";
 import { h } from "./components/dom.js";
+import { dialog } from "./components/forms/dialog.js";
+import { openPalette } from "./components/frame/command_palette.js";
 import { currentUser } from "./http.js";
 import { t } from "./i18n.js";
 import { navigation } from "./navigation.js";

@@ -66,7 +66,7 @@ def test_index_lists_every_page() -> None:
 
 
 def test_panel_links_to_existing_pages() -> None:
-    scripts = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "assets/web/pages").glob("*.js"))
+    scripts = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "assets/web/pages").rglob("*.js"))
     names = re.findall(r'withDocumentation\(.*, "([a-z-]+)"\)', scripts)
     assert names
     assert [name for name in names if not (DOCS / f"{name}.md").exists()] == []

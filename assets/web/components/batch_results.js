@@ -3,8 +3,8 @@ import { get } from "../http.js";
 import { errorText, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, watch, watchStream } from "../store.js";
-import { errorBox } from "./dialog.js";
 import { h, shape } from "./dom.js";
+import { errorBox } from "./forms/dialog.js";
 import { isWaiting } from "./status.js";
 
 const SHAPES = { queued: "unknown", running: "work", done: "ok", skipped: "stop", failed: "fault" };

@@ -2,8 +2,8 @@
 import { get } from "../http.js";
 import { t } from "../i18n.js";
 import { preference } from "../router.js";
-import { errorBox } from "./dialog.js";
 import { h } from "./dom.js";
+import { errorBox } from "./forms/dialog.js";
 
 const RANGES = ["hour", "day", "month"];
 const REFRESH_MS = 30_000;

@@ -1,7 +1,7 @@
 // A note about an operation that the user has started. The same note shows its result.
 import { errorText, findText, t } from "../i18n.js";
 import { reloadSoon, rowsOf, watch } from "../store.js";
-import { isBatch, operationTitle, resultsLink } from "./operations_drawer.js";
+import { isBatch, operationTitle, resultsLink } from "./frame/operations_drawer.js";
 import { toast } from "./toast.js";
 
 // After this time the note disappears, and comes back with the result.

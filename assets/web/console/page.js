@@ -1,8 +1,8 @@
 // console.html?vm=ID&name=NAME: the console of a VM, in a frame of the panel or in its own window. It is a page of its
 // own because xterm.js needs inline styles, which the panel's content security policy forbids.
-import { applyStoredTheme } from "../components/appearance.js";
 import { h, loadIcons, shape } from "../components/dom.js";
-import { smallButton } from "../components/fields.js";
+import { smallButton } from "../components/forms/fields.js";
+import { applyStoredTheme } from "../components/frame/appearance.js";
 import { statusNote } from "../components/status_note.js";
 import { currentUser } from "../http.js";
 import { t } from "../i18n.js";

@@ -1,9 +1,9 @@
 // The form to create something, made from the schema of the operation, with the equivalent command line and REST call.
-import { equivalents } from "../components/cli_and_rest.js";
-import { dialog, errorBox } from "../components/dialog.js";
 import { h } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
-import { form } from "../components/form.js";
+import { equivalents } from "../components/forms/cli_and_rest.js";
+import { dialog, errorBox } from "../components/forms/dialog.js";
+import { form } from "../components/forms/form.js";
 import { operationToast } from "../components/operation_toast.js";
 import { toast } from "../components/toast.js";
 import { writeButton } from "../components/write_buttons.js";
@@ -12,8 +12,8 @@ import { bytes, mebibytes, number, t, translate } from "../i18n.js";
 import { mayOpenForm } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
-import { LIMITS, planNote, sizeText } from "./plans.js";
-import { offerModels } from "./processors.js";
+import { offerModels } from "./node/processors.js";
+import { LIMITS, planNote, sizeText } from "./vm/plans.js";
 
 const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);
 const planDisk = (values) => findByName("plans", values.plan)?.disk_gb ?? 0;

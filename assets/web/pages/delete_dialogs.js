@@ -1,6 +1,6 @@
 // Dialogs to delete or remove something. If data is erased, the name has to be typed.
-import { confirm, impactList } from "../components/dialog.js";
 import { h } from "../components/dom.js";
+import { confirm, impactList } from "../components/forms/dialog.js";
 import { operationToast } from "../components/operation_toast.js";
 import { send } from "../http.js";
 import { bytes, number, t } from "../i18n.js";

@@ -1,7 +1,7 @@
 // How long the cluster keeps events and operations, and a dialog to change it.
 import { fact } from "../components/detail_panel.js";
-import { confirm } from "../components/dialog.js";
 import { h } from "../components/dom.js";
+import { confirm } from "../components/forms/dialog.js";
 import { toast } from "../components/toast.js";
 import { writeButton } from "../components/write_buttons.js";
 import { get, send } from "../http.js";

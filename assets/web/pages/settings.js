@@ -1,8 +1,8 @@
 // Settings: the user's own account, plans, all users, and API tokens.
-import { languageAndTheme } from "../components/appearance.js";
 import { fact } from "../components/detail_panel.js";
-import { confirm, impactList } from "../components/dialog.js";
 import { h, icon } from "../components/dom.js";
+import { confirm, impactList } from "../components/forms/dialog.js";
+import { languageAndTheme } from "../components/frame/appearance.js";
 import { stateMark } from "../components/status.js";
 import { time } from "../components/time.js";
 import { toast } from "../components/toast.js";
@@ -12,9 +12,9 @@ import { number, t } from "../i18n.js";
 import { isAllowed, mayOpenForm } from "../permissions.js";
 import { to } from "../router.js";
 import { loadState, reloadSoon, rowsOf, watch } from "../store.js";
-import { planLine } from "./plans.js";
-import { defaultModelSection } from "./processors.js";
+import { defaultModelSection } from "./node/processors.js";
 import { retentionSection } from "./retention.js";
+import { planLine } from "./vm/plans.js";
 
 const label = (text, input) => h("label", { class: "field" }, h("span", {}, text), input);
 const secret = (name, complete) => h("input", { class: "input", type: "password", name, autocomplete: complete });

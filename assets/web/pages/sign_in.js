@@ -1,6 +1,6 @@
 // The sign-in page.
-import { errorBox } from "../components/dialog.js";
 import { h, svg } from "../components/dom.js";
+import { errorBox } from "../components/forms/dialog.js";
 import { signIn as begin } from "../http.js";
 import { t } from "../i18n.js";
 

@@ -1,0 +1,60 @@
+// A dialog that sends one action. Its fields, path and command line come from the action's schema.
+import { get, send } from "../../http.js";
+import { watch } from "../../store.js";
+import { h } from "../dom.js";
+import { commandText, withoutSecrets } from "./cli_and_rest.js";
+import { confirm } from "./dialog.js";
+import { form } from "./form.js";
+
+/**
+ * `action`: its name in /v1/schema. `fixed`: values that the user does not choose; `shown`: other texts for them on the
+ * command line. `formOptions`: as in `form`. `adjust(values)`: the values to send. `isReady(values)`:
+ * whether they change something. `done(answer, values)` is called after the request. `alsoWatch`: a list in the store
+ * that the notes and `isReady` depend on. `others` are those of `confirm`.
+ */
+export async function actionDialog({
+  action,
+  fixed,
+  shown = {},
+  text,
+  formOptions = {},
+  adjust = (values) => values,
+  isReady = () => true,
+  alsoWatch = "",
+  done,
+  ...others
+}) {
+  const definition = (await get("/v1/schema"))[action];
+  if (document.querySelector("dialog[open]")) return; // a second click while the schema was loaded
+  const { method, path_fields: pathFields, schema } = definition;
+  const without = [...Object.keys(fixed), ...(formOptions.without ?? [])];
+  const fields = form(schema, { groups: ["what"], ...formOptions, without });
+  const path = definition.path.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(fixed[name]));
+  const readValues = () => ({ ...fixed, ...adjust(fields.values()) });
+  const bodyOf = (values) => Object.fromEntries(Object.entries(values).filter(([name]) => !pathFields.includes(name)));
+  const schemas = { ...schema.properties, ...fields.schemas };
+  const { box, updateButton } = confirm({
+    body: [text && h("p", {}, text), fields.element],
+    wide: "with-form",
+    equivalent: () => ({
+      line: commandText(definition, { ...readValues(), ...shown }, schemas),
+      method,
+      path,
+      body: withoutSecrets(bodyOf(readValues()), schemas),
+    }),
+    isReady: () => isReady(adjust(fields.values())),
+    showFaults: fields.showErrors,
+    async action() {
+      const values = readValues();
+      done(await send(method, path, bodyOf(values)), values);
+    },
+    ...others,
+  });
+  if (!others.name) fields.focus();
+  if (!alsoWatch) return;
+  const stop = watch(alsoWatch, () => {
+    fields.update();
+    updateButton();
+  });
+  box.addEventListener("close", stop);
+}

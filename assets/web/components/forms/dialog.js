@@ -1,0 +1,146 @@
+// Dialogs. Only an action that destroys something requires typing its name; nothing is confirmed twice.
+import { t } from "../../i18n.js";
+import { h, icon, shape } from "../dom.js";
+import { writeButton } from "../write_buttons.js";
+import { equivalentsOf } from "./cli_and_rest.js";
+
+/** Open a modal dialog that is removed when it closes. Returns the element. */
+export function dialog(title, body, buttons, { alert = false, wide = "" } = {}) {
+  const box = h(
+    "dialog",
+    { class: `float dialog ${wide}`, role: alert ? "alertdialog" : null, "aria-labelledby": "dialog-title" },
+    h("div", { class: "dialog-head" }, h("h2", { id: "dialog-title" }, title)),
+    h("div", { class: "dialog-body" }, body),
+    buttons.length > 0 && h("div", { class: "dialog-foot" }, buttons),
+  );
+  const focused = document.activeElement;
+  box.addEventListener("close", () => {
+    box.remove();
+    focused?.focus?.();
+  });
+  box.addEventListener("click", (event) => event.target === box && box.close());
+  document.body.append(box);
+  box.showModal();
+  return box;
+}
+
+/** A box for the error of an action. */
+export function errorBox() {
+  const text = h("p");
+  const box = h("div", { class: "form-error", role: "alert", hidden: true }, shape("fault"), text);
+  return {
+    box,
+    show(problem) {
+      text.textContent = problem.hint ? `${problem.message} ${problem.hint}` : problem.message;
+      box.hidden = false;
+    },
+    clear() {
+      box.hidden = true;
+    },
+  };
+}
+
+/**
+ * Ask for confirmation, then run `action(form)`. If it throws a Problem, the dialog shows it and stays open. `name`:
+ * text that has to be typed first; `nameLabel(name)`: what typing it means. `equivalent`: {line, method, path, body}, the action as a command line and as a
+ * REST call, or a function that returns it for the form's values. `showFaults(list)`: shows the faults of a Problem at
+ * their fields, and returns whether there were any. `isReady()`: whether there is something to send. `afterwards()` is
+ * called when the action has succeeded and the dialog is gone. Returns {box, updateButton()}.
+ */
+export function confirm({
+  title,
+  body,
+  button,
+  danger = false,
+  action,
+  name = "",
+  nameLabel = (name) => t("destroy.type", { name }),
+  equivalent = null,
+  wide = "",
+  showFaults = () => false,
+  isReady = () => true,
+  afterwards = () => {},
+}) {
+  const error = errorBox();
+  let isSending = false;
+  const submitButton = writeButton(
+    h("button", { type: "submit", class: danger ? "btn danger solid" : "btn primary" }, button),
+  );
+  const cancelButton = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("cancel"));
+  const nameInput =
+    name &&
+    h("input", {
+      class: "input",
+      id: "typed-name",
+      autocomplete: "off",
+      spellcheck: "false",
+    });
+  const label =
+    name &&
+    h(
+      "label",
+      { for: "typed-name", class: "small secondary" },
+      ...withBoldName(nameLabel("\u0000"), name),
+    );
+  const form = h("form", { novalidate: true, onsubmit: submit }, error.box, body, label, nameInput);
+  const drawEquivalent =
+    typeof equivalent === "function"
+      ? (fields) => equivalentsOf(equivalent(fields))
+      : equivalent && (() => equivalentsOf(equivalent));
+  if (drawEquivalent) form.append(drawEquivalent(new FormData(form)));
+  if (typeof equivalent === "function") form.addEventListener("input", updateEquivalent);
+  form.id = "dialog-form";
+  submitButton.setAttribute("form", "dialog-form");
+  const box = dialog(title, form, [cancelButton, submitButton], { alert: true, wide });
+  form.addEventListener("input", updateButton);
+  updateButton();
+  (nameInput || submitButton).focus();
+  function updateButton() {
+    submitButton.disabled = isSending || !isReady() || (Boolean(name) && nameInput.value !== name);
+  }
+  function updateEquivalent() {
+    const details = drawEquivalent(new FormData(form));
+    details.open = form.lastChild.open;
+    form.lastChild.replaceWith(details);
+  }
+  async function submit(event) {
+    event.preventDefault();
+    if (submitButton.disabled || submitButton.ariaDisabled === "true") return;
+    isSending = true;
+    updateButton();
+    try {
+      await action(new FormData(form));
+      box.addEventListener("close", afterwards);
+      box.close();
+    } catch (problem) {
+      if (showFaults(problem.faults ?? [])) error.clear();
+      else error.show(problem);
+      box.scrollTo(0, 0);
+      isSending = false;
+      updateButton();
+    }
+  }
+  return { box, updateButton };
+}
+
+function withBoldName(text, name) {
+  const [before, after = ""] = text.split("\u0000");
+  return [before, h("b", { class: "strong" }, name), after];
+}
+
+/** What an action affects: [icon, name, detail, effect, isHarmless] for each line. */
+export function impactList(lines) {
+  return h(
+    "ul",
+    { class: "impact" },
+    lines.map(([iconName, name, detail, effect, isHarmless]) =>
+      h(
+        "li",
+        {},
+        icon(iconName),
+        h("span", {}, h("b", {}, name), detail && ` ${detail}`),
+        h("span", { class: isHarmless ? "end harmless" : "end" }, effect),
+      ),
+    ),
+  );
+}

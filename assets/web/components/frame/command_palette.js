@@ -1,0 +1,233 @@
+// Search for VMs, nodes, actions and pages (Ctrl+K). "shut down web" finds the action and its VM.
+import { readOnlyReason } from "../../cluster_state.js";
+import { t } from "../../i18n.js";
+import { nodeActions } from "../../pages/node/node_actions.js";
+import { adopt, canStart, powerOff, reboot, shutDown, start } from "../../pages/vm/vm_actions.js";
+import { isAllowed, mayOpenForm } from "../../permissions.js";
+import { go, to } from "../../router.js";
+import { rowsOf } from "../../store.js";
+import { h, icon } from "../dom.js";
+import { dialog } from "../forms/dialog.js";
+import { nodeState, stateMark, vmMark } from "../status.js";
+
+const MAX_RESULTS = 8;
+const MIN_ACTION_LENGTH = 3;
+
+const withoutEllipsis = (text) => text.replace("…", "");
+
+// Actions that are possible on a VM now: {icon, text, action, isWrite}. Those with `isWrite` need a quorum.
+function vmActions(vm) {
+  const writeAction = (icon, key, action) => ({
+    icon,
+    text: withoutEllipsis(t(key)),
+    action: () => action(vm),
+    isWrite: true,
+  });
+  if (vm.ours === false) return isAllowed("vm.create") ? [writeAction("check", "adopt", adopt)] : [];
+  const power =
+    vm.state === "running"
+      ? [
+          writeAction("power", "stop", shutDown),
+          writeAction("power", "off", powerOff),
+          writeAction("reboot", "reboot", reboot),
+        ]
+      : canStart(vm)
+        ? [writeAction("start", "start", start)]
+        : [];
+  return [
+    ...(isAllowed("vm.power") ? power : []),
+    ...(isAllowed("vm.console")
+      ? [{ icon: "console", text: t("tab.serial"), action: () => go(to("machines", vm.id, "serial")) }]
+      : []),
+    { icon: "events", text: t("tab.history"), action: () => go(to("machines", vm.id, "history")) },
+  ];
+}
+
+// Everything that has a name and actions. Nodes are few and come first.
+function* actionTargets() {
+  for (const node of rowsOf("nodes").values())
+    yield [
+      node.name,
+      "",
+      () => nodeActions(node).map((action) => ({ ...action, text: withoutEllipsis(action.text), isWrite: true })),
+    ];
+  for (const vm of rowsOf("vms").values()) yield [vm.name, vm.node, () => vmActions(vm)];
+}
+
+function findActions(query) {
+  const terms = query.split(/\s+/);
+  // One word is a name or an action: "reboot" finds the VMs that can be rebooted.
+  const isAction = terms.length === 1 && query.length >= MIN_ACTION_LENGTH;
+  const lines = [];
+  for (const [name, location, actionsOf] of isAction || terms.length > 1 ? actionTargets() : []) {
+    if (!isAction && !terms.some((term) => name.toLowerCase().includes(term))) continue;
+    for (const { icon: iconName, text, action, isWrite } of actionsOf()) {
+      const searched = (isAction ? text : `${text} ${name}`).toLowerCase();
+      if (terms.every((term) => searched.includes(term)))
+        lines.push({ mark: icon(iconName), text, target: name, detail: "", end: location, action, isWrite });
+    }
+    if (lines.length >= MAX_RESULTS) break;
+  }
+  return lines.slice(0, MAX_RESULTS);
+}
+
+// Other objects with a name: list, page, icon.
+const RESOURCES = [
+  ["images", "images", "images"],
+  ["networks", "network", "network"],
+  ["pools", "storage", "storage"],
+];
+
+const findResources = (query) =>
+  RESOURCES.flatMap(([kind, page, iconName]) =>
+    [...rowsOf(kind).values()]
+      .filter((row) => query && row.name.toLowerCase().includes(query))
+      .slice(0, MAX_RESULTS)
+      .map((row) => ({
+        mark: icon(iconName),
+        text: row.name,
+        detail: "",
+        end: t(`place.${page}`),
+        address: to(page, row.id),
+      })),
+  );
+
+function findEntries(text, pages) {
+  const query = text.trim().toLowerCase();
+  const vms = [...rowsOf("vms").values()].filter(
+    (vm) => !query || `${vm.name} ${vm.addresses?.join(" ")} ${vm.macs?.join(" ")}`.toLowerCase().includes(query),
+  );
+  const nodes = [...rowsOf("nodes").values()].filter(
+    (node) => query && `${node.name} ${node.hostname} ${node.addresses?.join(" ")}`.toLowerCase().includes(query),
+  );
+  const lines = nodes
+    .slice(0, MAX_RESULTS)
+    .map((node) => ({
+      mark: stateMark(nodeState(node)),
+      text: node.name,
+      detail: node.addresses?.[0] ?? "",
+      end: t("col.node"),
+      address: to("nodes", node.name),
+    }));
+  lines.push(
+    ...vms
+      .slice(0, MAX_RESULTS)
+      .map((vm) => ({
+        mark: vmMark(vm),
+        text: vm.name,
+        detail: vm.addresses?.[0] ?? "",
+        end: vm.node,
+        address: to("machines", vm.id),
+      })),
+    ...findResources(query),
+    ...findActions(query),
+  );
+  const forms = [
+    ["vm.create", "machines", "new"],
+    ["image.pull", "images", "new"],
+    ["image.upload", "images", "upload"],
+    ["network.create", "network", "new"],
+    ["vpc.create", "network", "vpc", "new"],
+    ["sg.create", "network", "groups", "new"],
+    ["pool.create", "storage", "new"],
+    ["vm-plan.create", "settings", "plans", "new"],
+    ["user.create", "settings", "users", "new"],
+    ["token.create", "settings", "tokens", "new"],
+    ["install.title", "cluster", "install"],
+  ];
+  for (const page of [
+    ...pages,
+    ...forms.map(([key, ...parts]) => ({ icon: "plus", name: t(key), address: to(...parts), isWrite: true })),
+  ]) {
+    if (mayOpenForm(page.address) && (!query || page.name.toLowerCase().includes(query)))
+      lines.push({
+        mark: icon(page.icon),
+        text: page.name,
+        detail: "",
+        end: "",
+        address: page.address,
+        isWrite: page.isWrite,
+      });
+  }
+  return lines;
+}
+
+/** Open the palette. `pages`: {icon, name, address}. */
+export function openPalette(pages) {
+  let lines = [];
+  let active = 0;
+  const list = h("ul", { role: "listbox", id: "palette-list", "aria-label": t("palette.results") });
+  const input = h("input", {
+    class: "input",
+    role: "combobox",
+    "aria-label": t("search"),
+    "aria-expanded": "true",
+    "aria-controls": "palette-list",
+    autocomplete: "off",
+    placeholder: t("palette.hint"),
+    oninput: search,
+    onkeydown: keys,
+  });
+  const readOnlyNote = h("p", { class: "read-only-note", id: "palette-stuck", role: "status", hidden: true });
+  const noResults = h("p", { class: "no-results", role: "status", hidden: true }, t("palette.none"));
+  const searchRow = h("div", { class: "search-row" }, icon("search"), input);
+  const box = dialog(t("search"), [searchRow, readOnlyNote, list, noResults], [], { wide: "palette" });
+  function search() {
+    lines = findEntries(input.value, pages);
+    active = 0;
+    draw();
+  }
+  function draw() {
+    const why = readOnlyReason();
+    readOnlyNote.hidden = !why || !lines.some((line) => line.isWrite);
+    readOnlyNote.textContent = why && `${why} ${t("palette.stuck")}`;
+    list.replaceChildren(
+      ...lines.map((line, n) =>
+        h(
+          "li",
+          {
+            role: "option",
+            id: `palette-${n}`,
+            "aria-selected": String(n === active),
+            "aria-disabled": why && line.isWrite ? "true" : null,
+            "aria-describedby": why && line.isWrite ? "palette-stuck" : null,
+            onclick: () => choose(n),
+          },
+          line.mark,
+          h(
+            "span",
+            {},
+            h("b", { class: "strong" }, line.text),
+            line.target && h("span", { class: "muted" }, ` ${line.target}`),
+          ),
+          h("span", { class: "muted" }, line.detail),
+          h("span", { class: "end" }, why && line.isWrite ? t("palette.not-now") : line.end),
+        ),
+      ),
+    );
+    noResults.hidden = lines.length > 0;
+    lines.length
+      ? input.setAttribute("aria-activedescendant", `palette-${active}`)
+      : input.removeAttribute("aria-activedescendant");
+  }
+  function keys(event) {
+    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (step && lines.length) {
+      event.preventDefault();
+      active = (active + step + lines.length) % lines.length;
+      draw();
+    } else if (event.key === "Enter") {
+      // Otherwise the same key presses the button of the dialog that opens.
+      event.preventDefault();
+      choose(active);
+    }
+  }
+  function choose(n) {
+    if (!lines[n]) return;
+    if (lines[n].isWrite && readOnlyReason()) return;
+    box.close();
+    lines[n].action ? lines[n].action() : go(lines[n].address);
+  }
+  search();
+  input.focus();
+}

@@ -1,0 +1,93 @@
+// A banner above every page while the connection is lost or the cluster accepts no changes.
+import {
+  cluster,
+  dataTime,
+  isSingleNode,
+  memberOf,
+  members,
+  quorumProblem,
+  quorumProblemText,
+} from "../../cluster_state.js";
+import { duration, t, timeOfDay } from "../../i18n.js";
+import { stream } from "../../store.js";
+import { h, icon, shape } from "../dom.js";
+
+const MAX_LINKS = 5;
+
+/** Update the banner in `container`. */
+export function updateStatusBanner(container) {
+  const kind = stream.disconnectedAt > 0 ? "lost" : (quorumProblem() ?? "");
+  if (container.dataset.kind !== kind) {
+    container.dataset.kind = kind;
+    container.replaceChildren(
+      ...(kind === "lost"
+        ? [h("div", { class: "disconnected" }, shape("attn"), t("live.lost"), h("span"), otherPanels())]
+        : kind
+          ? [quorumBanner(kind)]
+          : []),
+    );
+  }
+  if (kind === "lost")
+    container.querySelector(".disconnected > span").textContent = t("live.age", {
+      age: duration((Date.now() - stream.disconnectedAt) / 1000),
+    });
+  else if (kind) updateQuorumBanner(container, kind);
+}
+
+/**
+ * Links to the panels of nodes that were reachable last. Centers come first, as browsers trust their certificates.
+ */
+function otherPanels() {
+  if (isSingleNode()) return null;
+  const centers = cluster.centers
+    .filter((center) => center.name !== stream.node && center.public_url && memberOf(center.node)?.reached)
+    .map((center) => [center.name, center.public_url]);
+  const nodes = members()
+    .filter((member) => !member.here && member.reached && member.api && !centers.some(([name]) => name === member.name))
+    .map((member) => [member.name, `https://${member.api}`]);
+  const links = [...centers, ...nodes]
+    .slice(0, MAX_LINKS)
+    .flatMap(([name, address], n) => [n > 0 && ", ", h("a", { class: "link", href: address }, name)]);
+  return h(
+    "span",
+    { class: "elsewhere" },
+    links.length ? [t("live.elsewhere", { node: stream.node }), " ", links] : t("live.nowhere"),
+  );
+}
+
+function quorumBanner(kind) {
+  const hints = ["byhand.run", "byhand.start", "byhand.read", "byhand.host", "byhand.recover"].map((key) =>
+    h("li", { "data-hint": key }),
+  );
+  return h(
+    "details",
+    { class: "no-quorum", "data-kind": kind },
+    h(
+      "summary",
+      {},
+      shape("fault"),
+      h("p", { id: "no-quorum" }, h("b"), " ", h("span")),
+      h("span", { class: "end" }, t("byhand"), icon("down")),
+    ),
+    h("ul", {}, hints),
+  );
+}
+
+function updateQuorumBanner(container, kind) {
+  const unreachable = members().filter((member) => member.reached === false);
+  const texts = {
+    "byhand.run": t("byhand.run"),
+    "byhand.start": unreachable.length
+      ? t("byhand.start", { names: unreachable.map((member) => `${member.name} (${member.address})`).join(", ") })
+      : t("byhand.wait"),
+    "byhand.read": t("byhand.read"),
+    "byhand.host": t("byhand.host"),
+    "byhand.recover": t("byhand.recover"),
+  };
+  const setText = (element, text) => {
+    if (element.textContent !== text) element.textContent = text;
+  };
+  setText(container.querySelector("#no-quorum b"), quorumProblemText(kind));
+  setText(container.querySelector("#no-quorum span"), t("quorum.known", { time: timeOfDay(dataTime()) }));
+  for (const line of container.querySelectorAll("[data-hint]")) setText(line, texts[line.dataset.hint]);
+}

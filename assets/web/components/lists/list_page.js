@@ -1,0 +1,375 @@
+// A page with a list: title, views, filter, rows, totals. The filter is kept in the address.
+import { number, t } from "../../i18n.js";
+import { mayOpenForm } from "../../permissions.js";
+import { currentPlace, preference, setQuery } from "../../router.js";
+import { loadState, rowsOf, watch } from "../../store.js";
+import { h, icon, shape } from "../dom.js";
+import { menu } from "../menu.js";
+import { rowSelection } from "./row_selection.js";
+import { table } from "./table.js";
+
+/**
+ * `kind`: the list in the store. `columns`, `open`, `address`, `empty`, `fingerprint`: as in `table`. `text(row)`:
+ * what the filter searches. `views`: [{id, label, matches(row)}]. `chips`: [{id, label, value(row),
+ * valueText(value)}]. `footer(rows)`: texts. `create`, `secondary`: buttons {text, short, address}. `links`: [{text,
+ * address, count, isCurrent}] to related lists. `subscribeTo`: [(listener) => stop], what else changes the rows.
+ * `layouts`: [{id, label, icon, make}], if rows can be shown in other ways than as a table; the table is the first.
+ * `header`: {element, end()}, in place of the title. `selection`: as in `rowSelection`; only the table has it.
+ */
+export function listPage({
+  kind,
+  title,
+  header,
+  columns,
+  open,
+  address,
+  empty,
+  text,
+  views = [],
+  chips = [],
+  links = [],
+  layouts = [],
+  subscribeTo = [],
+  fingerprint,
+  footer,
+  create: createButton,
+  secondary: secondButton,
+  sort,
+  selection: selectionOptions,
+}) {
+  const selection = selectionOptions && rowSelection(selectionOptions);
+  const [create, secondary] = [createButton, secondButton].map((button) =>
+    button && mayOpenForm(button.address) ? button : null,
+  );
+  const chipValues = {};
+  let view = "";
+  let searchText = "";
+  let appliedQuery = null;
+  let order = null;
+  let layout = null;
+  let body = null;
+  let selected = null;
+  const isFiltered = () => Boolean(searchText || Object.values(chipValues).some(Boolean) || view !== views[0]?.id);
+  const options = {
+    label: title,
+    columns,
+    open,
+    address,
+    fingerprint,
+    empty: () => (isFiltered() ? noMatches() : empty()),
+    onSort: sortBy,
+  };
+  const tableOptions = selection && { columns: [selection.column, ...columns], toggle: selection.toggle };
+  const viewContainer = h("div", { class: "rows" });
+  const switcher =
+    layouts.length > 0 &&
+    h(
+      "div",
+      { class: "switch", role: "group", "aria-label": t("layouts") },
+      layouts.map((layout) =>
+        h(
+          "button",
+          { type: "button", "data-layout": layout.id, title: layout.label, onclick: () => chooseLayout(layout) },
+          icon(layout.icon),
+          h("span", {}, layout.label),
+        ),
+      ),
+    );
+  // What the page needs from the rows, in any layout.
+  const controls = {
+    get grid() {
+      return body.grid;
+    },
+    step(distance) {
+      body.step(distance);
+      body.grid.focus({ preventScroll: true });
+    },
+    open: () => body.open(),
+    select(id) {
+      selected = id;
+      body.select(id);
+    },
+  };
+  const field = h("input", {
+    class: "input",
+    type: "search",
+    placeholder: t(innerWidth < 720 ? "filter" : kind === "vms" ? "filter.hint" : "keys.search"),
+    "aria-label": t("filter"),
+    oninput: () => {
+      searchText = field.value;
+      saveQuery({ q: searchText });
+      draw();
+    },
+    onkeydown: (event) => {
+      if (event.key === "Enter" || event.key === "ArrowDown") {
+        event.preventDefault();
+        body.grid.focus();
+      }
+    },
+  });
+  const tabs = h("nav", { class: "views tabs", "aria-label": t("views") });
+  const filters = h("div", { class: "filters" });
+  const footerElement = h("p", { class: "foot" });
+  const errorBanner = h("div", { class: "banner fault", role: "alert", hidden: true });
+  const liveCount = h("span", { class: "screen-reader-only", "aria-live": "polite" });
+  const button = create && [
+    secondary && h("a", { class: "btn compact", href: secondary.address }, secondary.text),
+    h("a", { class: "btn compact primary", href: create.address }, icon("plus"), create.text),
+  ];
+  const linkTabs = h("nav", { class: "views tabs", "aria-label": t("views") });
+  const element = h(
+    "section",
+    { class: "list", "aria-label": title },
+    header?.element ?? h("div", { class: "title" }, h("h1", {}, title), h("div", { class: "btns" }, button)),
+    errorBanner,
+    views.length > 0 && tabs,
+    links.length > 0 && linkTabs,
+    h(
+      "div",
+      { class: "tools-row" },
+      h("label", { class: "filter-field" }, icon("search"), field),
+      filters,
+      switcher,
+      secondary && h("a", { class: "btn compact only-narrow", href: secondary.address }, secondary.short),
+      create && h("a", { class: "btn compact primary only-narrow", href: create.address }, create.short),
+    ),
+    viewContainer,
+    selection?.bar,
+    footerElement,
+    liveCount,
+  );
+
+  function noMatches() {
+    return h(
+      "div",
+      { class: "empty" },
+      h("h2", {}, t("empty.filter")),
+      h("p", {}, t("empty.filter.say")),
+      h("button", { class: "btn compact", type: "button", onclick: clear }, t("filter.clear")),
+    );
+  }
+
+  /** Show the rows in another layout, now and on the next visit. */
+  function chooseLayout(nextLayout) {
+    preference(`view.${kind}`, nextLayout.id);
+    saveQuery({ view: nextLayout.id });
+    showLayout(nextLayout);
+    draw();
+  }
+
+  function showLayout(nextLayout) {
+    if (nextLayout === layout && body) return;
+    layout = nextLayout;
+    body?.end?.();
+    body = nextLayout?.make ? nextLayout.make(options) : table({ ...options, ...tableOptions });
+    body.order(order);
+    if (selected !== null) body.select(selected);
+    viewContainer.replaceChildren(body.element);
+    for (const button of switcher ? switcher.children : [])
+      button.setAttribute("aria-pressed", String(button.dataset.layout === nextLayout.id));
+  }
+
+  function sortBy(newOrder) {
+    order = newOrder;
+    const text = `${newOrder.key}${newOrder.down ? ".down" : ""}`;
+    saveQuery({ sort: text === sort ? "" : text });
+  }
+
+  /** Take layout, view, filter, chips and order from the address, and draw if one of them has changed. */
+  function applyQuery() {
+    const { query } = currentPlace();
+    if (appliedQuery === query.toString()) return;
+    const isFirst = appliedQuery === null;
+    appliedQuery = query.toString();
+    // In old addresses `view` names the view; now it names the layout.
+    const show = query.get("show") ?? query.get("view");
+    view = views.some((candidate) => candidate.id === show) ? show : views[0]?.id;
+    const nextLayout =
+      layouts.find((candidate) => candidate.id === query.get("view")) ??
+      layouts.find((candidate) => candidate.id === preference(`view.${kind}`)) ??
+      layouts[0] ??
+      null;
+    searchText = query.get("q") ?? "";
+    if (field.value !== searchText) field.value = searchText;
+    for (const { id } of chips) chipValues[id] = query.get(id) ?? "";
+    const [key, down] = (query.get("sort") ?? sort ?? "").split(".");
+    order = key ? { key, down: down === "down" } : null;
+    showLayout(nextLayout);
+    body.order(order);
+    // The stored layout is written into the address too, so that the address can be shared.
+    if (nextLayout && nextLayout !== layouts[0] && query.get("view") !== nextLayout.id)
+      saveQuery(
+        show === query.get("view") && view !== views[0]?.id
+          ? { view: nextLayout.id, show: view }
+          : { view: nextLayout.id },
+      );
+    if (!isFirst) draw();
+  }
+
+  function saveQuery(values) {
+    setQuery(values);
+    appliedQuery = currentPlace().query.toString();
+  }
+
+  function clear() {
+    searchText = field.value = "";
+    view = views[0]?.id;
+    for (const id of Object.keys(chipValues)) chipValues[id] = "";
+    saveQuery({ q: "", show: "", ...chipValues });
+    draw();
+    field.focus();
+  }
+
+  function draw(changed) {
+    const allRows = [...rowsOf(kind).values()];
+    const { loaded, problem } = loadState(kind);
+    errorBanner.hidden = !problem;
+    errorBanner.replaceChildren(problem ? shape("fault") : "", h("p", {}, problem?.message ?? ""));
+    if (!loaded) return;
+    drawTabs(allRows);
+    drawChips(allRows);
+    const search = searchText.trim().toLowerCase();
+    const isInView = views.find((candidate) => candidate.id === view)?.matches ?? (() => true);
+    const rows = allRows.filter(
+      (row) =>
+        isInView(row) &&
+        chips.every((chip) => !chipValues[chip.id] || String(chip.value(row)) === chipValues[chip.id]) &&
+        (!search || text(row).toLowerCase().includes(search)),
+    );
+    selection?.show(layout?.make ? [] : rows);
+    body.show(rows, changed, isFiltered());
+    drawLinks();
+    footerElement.replaceChildren(
+      ...footer(rows).map((text) => h("span", {}, text)),
+      h("span", { class: "end" }, h("kbd", {}, "j"), " ", h("kbd", {}, "k"), ` ${t("keys.move")}`),
+    );
+    if (searchText) liveCount.textContent = t("filter.found", { n: number(rows.length) });
+  }
+
+  function drawTabs(rows) {
+    const counts = views.map((candidate) => rows.filter(candidate.matches).length);
+    const fingerprint = JSON.stringify([counts, view]);
+    if (tabs.dataset.fingerprint === fingerprint) return;
+    tabs.dataset.fingerprint = fingerprint;
+    tabs.replaceChildren(
+      ...views.map((candidate, n) =>
+        h(
+          "button",
+          {
+            type: "button",
+            class: "tab",
+            "aria-current": candidate.id === view ? "true" : null,
+            onclick: () => {
+              view = candidate.id;
+              saveQuery({ show: n ? view : "" });
+              draw();
+              tabs.children[n].focus();
+            },
+          },
+          candidate.label,
+          h("span", { class: "count" }, number(counts[n])),
+        ),
+      ),
+    );
+  }
+
+  function drawLinks() {
+    const counts = links.map(({ count }) => count && rowsOf(count).size);
+    if (!links.length || linkTabs.dataset.fingerprint === String(counts)) return;
+    linkTabs.dataset.fingerprint = String(counts);
+    linkTabs.replaceChildren(
+      ...links.map((link, n) =>
+        h(
+          "a",
+          { class: "tab", href: link.address, "aria-current": link.isCurrent ? "page" : null },
+          link.text,
+          link.count && h("span", { class: "count" }, number(counts[n])),
+        ),
+      ),
+    );
+  }
+
+  function drawChips(rows) {
+    const values = chips.map((chip) =>
+      [...new Set(rows.map((row) => String(chip.value(row) ?? "")).filter(Boolean))].sort(),
+    );
+    const fingerprint = JSON.stringify([values, chipValues, layout?.id, order]);
+    if (filters.dataset.fingerprint === fingerprint) return;
+    filters.dataset.fingerprint = fingerprint;
+    filters.replaceChildren(
+      ...chips.flatMap((chip, n) => chipMenu(chip, values[n])),
+      ...(layout?.make ? sortMenu() : []),
+    );
+  }
+
+  /** Other layouts have no column headers, so a menu sets the order. The same column again reverses it. */
+  function sortMenu() {
+    const sortColumn = columns.find((column) => column.key === order?.key) ?? columns[0];
+    const button = h(
+      "button",
+      { type: "button", class: "chip" },
+      icon("down"),
+      t("sort.by", { name: sortColumn.label }),
+      order?.down && h("span", { class: "screen-reader-only" }, t("sort.down")),
+    );
+    button.classList.toggle("rising", !order?.down);
+    return menu(
+      button,
+      t("sort"),
+      columns
+        .filter((column) => column.value)
+        .map((column) => ({
+          text: column.label,
+          isChecked: column === sortColumn,
+          action: () => {
+            sortBy({ key: column.key, down: column === sortColumn && !order?.down });
+            body.order(order);
+            draw();
+          },
+        })),
+    );
+  }
+
+  function chipMenu(chip, values) {
+    const selectedValue = chipValues[chip.id];
+    const setValue = (value) => {
+      chipValues[chip.id] = value;
+      saveQuery({ [chip.id]: value });
+      draw();
+    };
+    const button = h(
+      "button",
+      { type: "button", class: selectedValue ? "chip on" : "chip" },
+      icon(selectedValue ? "filter" : "plus"),
+      selectedValue ? `${chip.label}: ${chip.valueText(selectedValue)}` : chip.label,
+    );
+    return menu(button, chip.label, [
+      ...values.map((value) => ({
+        text: chip.valueText(value),
+        isChecked: value === selectedValue,
+        action: () => setValue(value === selectedValue ? "" : value),
+      })),
+      ...(selectedValue ? [null, { text: t("filter.any"), icon: "x", action: () => setValue("") }] : []),
+    ]);
+  }
+
+  applyQuery();
+  const subscriptions = [
+    watch(kind, draw),
+    ...subscribeTo.map((subscribe) => subscribe(() => draw(new Set()))),
+    ...links.filter(({ count }) => count && count !== kind).map(({ count }) => watch(count, drawLinks)),
+  ];
+  draw();
+  drawLinks();
+  return {
+    element,
+    table: controls,
+    applyQuery,
+    end() {
+      subscriptions.forEach((unsubscribe) => unsubscribe());
+      body.end?.();
+      header?.end();
+    },
+    create: create?.address,
+  };
+}

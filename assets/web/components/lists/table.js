@@ -1,0 +1,294 @@
+// A table that builds only the visible rows, so that 10,000 rows scroll smoothly. It is one tab stop; j, k and Enter
+// move. No row moves while the pointer is over the table: new rows are added at the end, removed ones stay, faded.
+import { t } from "../../i18n.js";
+import { h, icon } from "../dom.js";
+
+const EXTRA_ROWS = 12;
+const COLLATOR = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
+
+/**
+ * `columns`: {key, label, class, value(row), cell(row)}; the one with `head` is the row's header. `fingerprint(row)`:
+ * what a row shows besides its own fields. `open(row)`: called when a row is chosen. `sort`: {key, down};
+ * `onSort(sort)`: called when the user chooses another order. `toggle(row)`: called for the space key. A column with
+ * `header` has this element in place of its label.
+ */
+export function table({
+  label,
+  columns,
+  open,
+  sort = null,
+  onSort = () => {},
+  toggle = null,
+  empty = null,
+  address = null,
+  fingerprint: versionOf = null,
+}) {
+  let isPointerInside = false;
+  let rows = [];
+  let orderedRows = [];
+  let active = -1;
+  let selected = null;
+  let height = 36;
+  let loading = true;
+  let frame = 0;
+  const changedIds = new Set();
+  const drawnRows = new Map();
+  const topSpacer = spacer();
+  const bottomSpacer = spacer();
+  const body = h("tbody", { role: "rowgroup" });
+  const headers = columns.map(buildHeader);
+  const grid = h(
+    "table",
+    {
+      class: "table cards",
+      role: "grid",
+      tabindex: "0",
+      "aria-label": label,
+      onkeydown: handleKey,
+      onfocus: () => active < 0 && step(1),
+    },
+    h("thead", { role: "rowgroup" }, h("tr", { role: "row", "aria-rowindex": 1 }, headers)),
+    body,
+  );
+  const placeholder = h("div", { class: "none" });
+  const scroll = h("div", { class: "scroll", onscroll: drawSoon }, grid, placeholder);
+  body.addEventListener("pointerenter", (event) => {
+    isPointerInside = event.pointerType === "mouse";
+  });
+  body.addEventListener("pointerleave", () => {
+    if (isPointerInside) {
+      isPointerInside = false;
+      arrange();
+    }
+  });
+  new ResizeObserver(() => {
+    measure();
+    drawSoon();
+  }).observe(scroll);
+
+  function spacer() {
+    return h("tr", { class: "spacer", "aria-hidden": "true" }, h("td", { colspan: columns.length }));
+  }
+
+  function buildHeader(column) {
+    const arrow = icon("down");
+    const button = h("button", { type: "button", tabindex: "-1", onclick: () => sortBy(column) }, column.label, arrow);
+    return h(
+      "th",
+      { role: "columnheader", scope: "col", class: column.class },
+      column.header ?? (column.value ? button : h("span", { class: "screen-reader-only" }, column.label)),
+    );
+  }
+
+  function sortBy(column) {
+    sort = { key: column.key, down: sort?.key === column.key && !sort.down };
+    onSort(sort);
+    arrange();
+  }
+
+  /** The current rows in the order of the displayed ones. */
+  function keepOrder() {
+    const currentRows = new Map(rows.map((row) => [row.id, row]));
+    const previousRows = orderedRows.map((row) => currentRows.get(row.id) ?? { ...row, isRemoved: true });
+    const orderedIds = new Set(orderedRows.map((row) => row.id));
+    return [...previousRows, ...rows.filter((row) => !orderedIds.has(row.id))];
+  }
+
+  function arrange(keepsOrder = false) {
+    const column = sort && columns.find((candidate) => candidate.key === sort.key);
+    orderedRows = keepsOrder ? keepOrder() : [...rows];
+    if (column?.value && !keepsOrder) {
+      const direction = sort.down ? -1 : 1;
+      orderedRows.sort((a, b) => direction * compare(column.value(a), column.value(b)));
+    }
+    columns.forEach((candidate, n) => {
+      const isSorted = candidate === column;
+      if (isSorted) headers[n].setAttribute("aria-sort", sort.down ? "descending" : "ascending");
+      else headers[n].removeAttribute("aria-sort");
+    });
+    active =
+      selected === null
+        ? Math.min(active, orderedRows.length - 1)
+        : orderedRows.findIndex((row) => row.id === selected);
+    grid.setAttribute("aria-rowcount", String(orderedRows.length + 1));
+    placeholder.replaceChildren(...(orderedRows.length || loading || !empty ? [] : [empty()]));
+    draw();
+  }
+
+  function measure() {
+    const row = body.querySelector("tr[data-id]");
+    if (row) height = row.getBoundingClientRect().height || height;
+  }
+
+  function drawSoon() {
+    cancelAnimationFrame(frame);
+    frame = requestAnimationFrame(draw);
+  }
+
+  function draw() {
+    if (loading) return body.replaceChildren(...placeholderRows());
+    const from = Math.max(0, Math.floor(scroll.scrollTop / height) - EXTRA_ROWS);
+    const until = Math.min(
+      orderedRows.length,
+      Math.ceil((scroll.scrollTop + (scroll.clientHeight || 800)) / height) + EXTRA_ROWS,
+    );
+    topSpacer.firstChild.style.setProperty("height", `${from * height}px`);
+    bottomSpacer.firstChild.style.setProperty("height", `${(orderedRows.length - until) * height}px`);
+    const visibleRows = orderedRows.slice(from, until).map((row, n) => element(row, from + n));
+    const visibleIds = new Set(visibleRows.map((tr) => tr.dataset.id));
+    for (const id of [...drawnRows.keys()]) if (!visibleIds.has(id)) drawnRows.delete(id);
+    const parts = [from ? topSpacer : null, ...visibleRows, until < orderedRows.length ? bottomSpacer : null].filter(
+      Boolean,
+    );
+    // Elements that stay are not moved: moving one would take its focus and highlight it again.
+    for (const child of [...body.children]) if (!parts.includes(child)) child.remove();
+    parts.forEach((part, n) => {
+      if (body.children[n] !== part) body.insertBefore(part, body.children[n] ?? null);
+    });
+    const activeRow = orderedRows[active];
+    if (activeRow && drawnRows.has(activeRow.id))
+      grid.setAttribute("aria-activedescendant", drawnRows.get(activeRow.id).tr.id);
+    else grid.removeAttribute("aria-activedescendant");
+  }
+
+  function element(row, n) {
+    let drawn = drawnRows.get(row.id);
+    const version = versionOf?.(row);
+    if (drawn?.row !== row || drawn.version !== version) {
+      drawn = { row, version, tr: buildRow(row) };
+      drawnRows.set(row.id, drawn);
+    }
+    drawn.tr.setAttribute("aria-rowindex", String(n + 2));
+    drawn.tr.setAttribute("aria-selected", String(row.id === selected));
+    drawn.tr.classList.toggle("active", n === active);
+    if (changedIds.delete(row.id)) drawn.tr.classList.add("changed");
+    return drawn.tr;
+  }
+
+  function buildRow(row) {
+    const tr = h(
+      "tr",
+      {
+        role: "row",
+        class: row.isRemoved ? "removed" : null,
+        id: `row-${row.id}`,
+        "data-id": row.id,
+        onclick: (event) => handleClick(event, row),
+        onanimationend: () => tr.classList.remove("changed"),
+      },
+      columns.map((column) =>
+        column.head
+          ? h(
+              "th",
+              { role: "rowheader", scope: "row", class: column.class },
+              address ? h("a", { href: address(row), tabindex: "-1" }, column.cell(row)) : column.cell(row),
+            )
+          : h(
+              "td",
+              { role: "gridcell", class: column.class, "data-label": `${column.label} ` },
+              column.cell(row),
+            ),
+      ),
+    );
+    return tr;
+  }
+
+  function handleClick(event, row) {
+    if (event.target.closest("button, .k-select") || !open || row.isRemoved) return;
+    if (event.target.closest("a") && (event.ctrlKey || event.metaKey || event.shiftKey)) return;
+    if (getSelection()?.toString()) return;
+    event.preventDefault();
+    active = orderedRows.indexOf(row);
+    open?.(row);
+    drawSoon();
+  }
+
+  function step(distance) {
+    if (!orderedRows.length) return;
+    active = Math.max(0, Math.min(orderedRows.length - 1, active + distance));
+    const top = active * height;
+    const visibleHeight = scroll.clientHeight - 32;
+    if (top < scroll.scrollTop) scroll.scrollTop = top;
+    else if (top + height > scroll.scrollTop + visibleHeight) scroll.scrollTop = top + height - visibleHeight;
+    draw();
+  }
+
+  function handleKey(event) {
+    const move = {
+      ArrowDown: 1,
+      ArrowUp: -1,
+      PageDown: 15,
+      PageUp: -15,
+      Home: -orderedRows.length,
+      End: orderedRows.length,
+    }[event.key];
+    if (move) {
+      event.preventDefault();
+      step(move);
+    }
+    if (event.key === " " && toggle && event.target === grid && orderedRows[active]) {
+      event.preventDefault();
+      toggle(orderedRows[active]);
+    }
+    if (event.key === "Enter" && event.target === grid && orderedRows[active]) open?.(orderedRows[active]);
+  }
+
+  function placeholderRows() {
+    return Array.from({ length: 8 }, (_, n) =>
+      h(
+        "tr",
+        { role: "row", class: "placeholder-row" },
+        columns.map((column) =>
+          h(
+            column.head ? "th" : "td",
+            { class: column.class, role: column.head ? "rowheader" : "gridcell" },
+            h(
+              "span",
+              { class: `placeholder w${4 + ((n + column.key.length) % 3) * 4}` },
+              h("span", { class: "screen-reader-only" }, t("loading")),
+            ),
+          ),
+        ),
+      ),
+    );
+  }
+
+  draw();
+  return {
+    element: scroll,
+    grid,
+    step,
+    open: () => orderedRows[active] && open?.(orderedRows[active]),
+    /** Sort by {key, down}, from the next `show` on. */
+    order(newSort) {
+      sort = newSort;
+    },
+    /**
+     * Show these rows. Those in `changed` are highlighted once. Without `changed` the user asked for the rows, so
+     * they may move.
+     */
+    show(newRows, changed = null) {
+      const isFirst = loading;
+      loading = false;
+      rows = newRows;
+      for (const id of changed ?? []) changedIds.add(id);
+      arrange(isPointerInside && changed !== null && !isFirst);
+      const previousHeight = height;
+      measure();
+      if (previousHeight !== height) draw();
+      changedIds.clear();
+    },
+    /** Mark the row whose details are open. */
+    select(id) {
+      selected = id;
+      if (id !== null) active = orderedRows.findIndex((row) => row.id === id);
+      draw();
+    },
+  };
+}
+
+/** Compares numbers by size, and texts in natural order. */
+export function compare(a, b) {
+  if (typeof a === "number" && typeof b === "number") return a - b;
+  return COLLATOR.compare(String(a ?? ""), String(b ?? ""));
+}

@@ -1,0 +1,79 @@
+// The health checks of the connected node. They run when this section opens and on request: they take seconds and read
+// the whole database.
+import { h } from "../../components/dom.js";
+import { stateMark } from "../../components/status.js";
+import { time } from "../../components/time.js";
+import { get } from "../../http.js";
+import { findText, number, t, translate } from "../../i18n.js";
+
+const STATES = { ok: "healthy", warn: "attention", fail: "faulty" };
+/** The result in the user's language, or in English if this page does not know its code. */
+const resultText = ({ code, values, says: text }) =>
+  translate(`check.${code}`, values) ?? h("span", { lang: "en" }, text);
+/** What to do about it, likewise. */
+const adviceElement = ({ advice: code, values, next: command }) =>
+  h("p", { class: "muted" }, t("doctor.next"), " ", h("code", {}, translate(`advice.${code}`, values) ?? command));
+
+const checkLine = (check) =>
+  h(
+    "li",
+    {},
+    h("span", { class: "mark-cell" }, stateMark(STATES[check.state])),
+    h(
+      "div",
+      { class: "grow" },
+      h("b", { class: "strong" }, findText(`checked.${check.name.replaceAll(" ", "-")}`) ?? check.name, ":"),
+      " ",
+      resultText(check),
+      check.next && adviceElement(check),
+    ),
+  );
+
+/** The section; it loads its content itself. */
+export function healthChecks() {
+  const source = h("span");
+  const body = h("div", { "aria-live": "polite" });
+  const repeatButton = h(
+    "button",
+    { type: "button", class: "btn compact quiet end", title: "girginosvm doctor", onclick: runChecks },
+    t("doctor.again"),
+  );
+  const element = h(
+    "section",
+    { class: "section health-checks" },
+    h("div", { class: "section-head" }, h("h2", {}, t("doctor.title")), source, repeatButton),
+    body,
+  );
+  async function runChecks() {
+    repeatButton.disabled = true;
+    if (!body.firstChild) body.replaceChildren(h("p", { class: "secondary pad" }, t("loading")));
+    try {
+      show(await get("/v1/doctor"));
+    } catch (fault) {
+      body.replaceChildren(
+        h("p", { class: "secondary pad", role: "alert" }, t("doctor.not", { why: fault.detail ?? fault.message })),
+      );
+    }
+    repeatButton.disabled = false;
+  }
+  function show({ node, at: checkedAt, checks }) {
+    const problems = checks.filter((check) => check.state !== "ok");
+    const passed = checks.filter((check) => check.state === "ok");
+    source.replaceChildren(node, " · ", time(checkedAt));
+    body.replaceChildren(
+      problems.length
+        ? h("ul", { class: "lines" }, problems.map(checkLine))
+        : h("p", { class: "secondary pad" }, t("doctor.well", { n: number(passed.length) })),
+      passed.length
+        ? h(
+            "details",
+            {},
+            h("summary", { class: "secondary pad" }, t("doctor.good", { n: number(passed.length) })),
+            h("ul", { class: "lines" }, passed.map(checkLine)),
+          )
+        : "",
+    );
+  }
+  runChecks();
+  return element;
+}

@@ -1,0 +1,69 @@
+// Dialogs for automatic failover: switch it on and off for the cluster, and change it for one VM.
+import { h } from "../../components/dom.js";
+import { confirm } from "../../components/forms/dialog.js";
+import { toast } from "../../components/toast.js";
+import { failoverPolicy, missingNodes, protectionOf } from "../../failover_state.js";
+import { send } from "../../http.js";
+import { duration, number, t } from "../../i18n.js";
+import { reloadSoon } from "../../store.js";
+import { path } from "../vm/vm_actions.js";
+
+const MAX_PRIORITY = 1000;
+
+/** `verb`: names the texts, which take `values`. `request(form)`: {line, path, body}. `check(form)` may throw. */
+function confirmChange(verb, values, request, { content = null, danger = false, check = () => {} } = {}) {
+  confirm({
+    title: t(`ha.${verb}.title`, values),
+    body: [h("p", {}, t(`ha.${verb}.say`, values)), content],
+    button: t(`ha.${verb}.do`),
+    danger,
+    equivalent: (form) => ({ method: "POST", ...request(form) }),
+    async action(form) {
+      check(form);
+      await send("POST", request(form).path, request(form).body);
+      reloadSoon("failover", 0);
+      reloadSoon("protections", 0);
+      toast(t(`ha.${verb}.done`, values), "ok");
+    },
+  });
+}
+
+/** `verb`: arm or disarm. */
+export function switchFailover(verb) {
+  const advice = missingNodes()
+    ? h("p", { class: "also note" }, t("failover.few-nodes"))
+    : h("p", { class: "also" }, t("ha.arm.waits"));
+  confirmChange(
+    verb,
+    { time: duration(failoverPolicy().stale_after_s) },
+    () => ({ line: `girginosvm ha ${verb}`, path: `/v1/ha/${verb}` }),
+    { content: verb === "arm" && advice, danger: verb === "disarm" },
+  );
+}
+
+/** `verb`: pause, resume or unflap. */
+export function changeFailover(vm, verb) {
+  confirmChange(verb, { name: vm.name }, () => ({
+    line: `girginosvm ha ${verb} ${vm.name}`,
+    path: path(vm, `ha/${verb}`),
+  }));
+}
+
+/** Set which VMs of a failed host start first. */
+export function setPriority(vm) {
+  const limits = { min: 0, max: MAX_PRIORITY, required: true };
+  const input = h("input", { class: "input short", type: "number", value: protectionOf(vm).priority, ...limits });
+  const request = () => ({
+    line: `girginosvm ha set ${vm.name} --priority ${Number(input.value)}`,
+    path: path(vm, "ha/priority"),
+    body: { priority: Number(input.value) },
+  });
+  confirmChange("priority", { name: vm.name }, request, {
+    content: h("label", { class: "field" }, h("span", {}, t("col.priority")), input),
+    check() {
+      if (!input.validity.valid) throw new Error(t("ha.priority.range", { max: number(MAX_PRIORITY) }));
+    },
+  });
+  input.focus();
+  input.select();
+}

@@ -1,0 +1,105 @@
+// What the tabs of the page "High availability" share: whether failover is on, and how many VMs it protects.
+import { h, shape } from "../../components/dom.js";
+import { badge } from "../../components/status.js";
+import { writeButton } from "../../components/write_buttons.js";
+import { failoverPolicy, isProtected, isProtectionStale, isUnprotected, watchFailover } from "../../failover_state.js";
+import { dateTime, number, t } from "../../i18n.js";
+import { to } from "../../router.js";
+import { loadState, rowsOf, watch } from "../../store.js";
+import { switchFailover } from "./failover_actions.js";
+
+const TABS = { vms: to("replicas"), nodes: to("replicas", "nodes"), decisions: to("replicas", "decisions") };
+const KINDS = ["failover", "protections", "decisions"];
+
+/** Running VMs whose disks are on one node only. */
+export const unreplicatedVms = () =>
+  [...rowsOf("vms").values()].filter(
+    (vm) => vm.ours !== false && vm.state === "running" && !rowsOf("protections").has(vm.id),
+  );
+
+/** Keep `content()` in `element`. It is replaced only if it differs, so that the focus stays. Returns {draw, end}. */
+function keepCurrent(element, content) {
+  function draw() {
+    const box = h("div", { class: element.className }, content());
+    if (!box.isEqualNode(element)) element.replaceChildren(...box.childNodes);
+  }
+  const stops = [watchFailover(draw), watch("vms", draw), watch("nodes", draw)];
+  draw();
+  return { draw, end: () => stops.forEach((stop) => stop()) };
+}
+
+function switchButton({ armed }) {
+  const verb = armed ? "disarm" : "arm";
+  const props = { type: "button", class: `btn compact ${armed ? "" : "primary"}`, onclick: () => switchFailover(verb) };
+  return writeButton(h("button", props, t(`ha.${verb}`)), "ha.arm");
+}
+
+// A node switches it when its settings say so.
+function switchedText({ switched_at: at, switched_by: actor }) {
+  const node = rowsOf("nodes").get(actor);
+  return t("failover.since", { time: dateTime(at), name: node ? t("who.node", { name: node.name }) : actor });
+}
+
+function counts() {
+  if (isProtectionStale()) return t("protection.unknown");
+  const rows = [...rowsOf("protections").values()];
+  const [unprotected, unreplicated] = [rows.filter(isUnprotected).length, unreplicatedVms().length];
+  const unprotectedText = t("failover.unprotected", { n: number(unprotected) });
+  return [
+    h("b", { class: "strong" }, t("failover.protected", { n: number(rows.filter(isProtected).length) })),
+    unprotected
+      ? h("a", { class: "link", href: `${TABS.vms}?show=unprotected` }, unprotectedText)
+      : h("span", {}, unprotectedText),
+    unreplicated > 0 && h("span", {}, t("failover.unreplicated", { n: number(unreplicated) })),
+  ];
+}
+
+function headerContent(currentTab) {
+  const policy = failoverPolicy();
+  const problem = KINDS.map((kind) => loadState(kind).problem).find(Boolean);
+  return [
+    h(
+      "div",
+      { class: "head" },
+      h("h1", { class: "same" }, t("place.replicas")),
+      policy && [badge(policy.armed ? "armed" : "disarmed"), switchButton(policy)],
+    ),
+    policy?.switched_at && h("p", { class: "muted" }, switchedText(policy)),
+    loadState("protections").loaded && h("p", { class: "counts" }, counts()),
+    problem && h("div", { class: "form-error", role: "alert" }, shape("fault"), h("p", {}, problem.message)),
+    h(
+      "nav",
+      { class: "tabs", "aria-label": t("place.replicas") },
+      Object.entries(TABS).map(([tab, href]) =>
+        h("a", { class: "tab", href, "aria-current": tab === currentTab && "page" }, t(`failover.tab.${tab}`)),
+      ),
+    ),
+  ];
+}
+
+/** The header above a tab: {element, end()}. */
+export function failoverHeader(tab) {
+  const element = h("div", { class: "failover-header" });
+  return { element, end: keepCurrent(element, () => headerContent(tab)).end };
+}
+
+/** A page with the header, and `content()` below it. */
+export function failoverTab(tab, content) {
+  const header = failoverHeader(tab);
+  const body = h("div", { class: "failover-body" });
+  const { draw, end } = keepCurrent(body, () =>
+    KINDS.every((kind) => loadState(kind).loaded) ? content() : h("p", { class: "secondary" }, t("loading")),
+  );
+  return {
+    element: h("div", {}, header.element, body),
+    draw,
+    crumbs: () => [
+      [t("place.replicas"), TABS.vms],
+      [t(`failover.tab.${tab}`), ""],
+    ],
+    end() {
+      header.end();
+      end();
+    },
+  };
+}

@@ -1,0 +1,105 @@
+// VMs with replicated disks: where each runs, its standby node, the state of its copies, and whether it is protected.
+import { withDocumentation } from "../../components/documentation_link.js";
+import { h } from "../../components/dom.js";
+import { emptyState } from "../../components/empty_state.js";
+import { nameColumn, resourcePage } from "../../components/lists/resource_page.js";
+import { stateMark } from "../../components/status.js";
+import {
+  isUnprotected,
+  protectionOf,
+  protectionRank,
+  protectionState,
+  protectionText,
+  watchFailover,
+} from "../../failover_state.js";
+import { number, t } from "../../i18n.js";
+import {
+  otherCopy,
+  replicaNeedsAttention,
+  replicaRank,
+  replicaState,
+  replicaText,
+  vmCopy,
+} from "../../replica_state.js";
+import { to } from "../../router.js";
+import { rowsOf, watch } from "../../store.js";
+import { failoverDecisionsPage } from "./failover_decisions.js";
+import { failoverHeader } from "./failover_header.js";
+import { failoverNodesPage } from "./failover_nodes.js";
+import { failoverSection } from "./vm_failover.js";
+import { replicaProgress, replicaSection } from "./vm_replicas.js";
+
+const nodeOf = (row) => vmCopy(row)?.node ?? "";
+const otherNodeOf = (row) => otherCopy(row)?.node ?? "";
+const priorityOf = (row) => protectionOf(row)?.priority ?? 0;
+// A problem of the copies comes first, since it is also the reason for missing protection.
+const detailsOf = (row) =>
+  replicaState(row) === "in-sync" ? protectionText(row, { isShort: true }) : replicaText(row);
+// Protection, reachability and operations are in no row.
+const subscribeTo = [watchFailover, (draw) => watch("operations", draw)];
+const OTHER_TABS = new Map([
+  ["nodes", failoverNodesPage],
+  ["decisions", failoverDecisionsPage],
+]);
+
+/** The page; `rest`: the address after `replicas`. */
+export function replicasPage(rest) {
+  if (OTHER_TABS.has(rest[0])) return OTHER_TABS.get(rest[0])(rest[1]);
+  const page = vmsTab(rest);
+  return { ...page, stay: (name, nextRest) => !OTHER_TABS.has(nextRest[0]) && page.stay(name, nextRest) };
+}
+
+const vmsTab = (rest) =>
+  resourcePage({
+    name: "replicas",
+    kind: "replicas",
+    rest,
+    list: {
+      header: failoverHeader("vms"),
+      sort: "state",
+      subscribeTo,
+      fingerprint: (row) => [replicaState(row), protectionState(row), priorityOf(row), detailsOf(row)].join(),
+      text: (row) => [row.name, ...row.copies.map((copy) => copy.node)].join(" "),
+      footer: (rows) => [t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) })],
+      views: [
+        { id: "all", label: t("view.all"), matches: () => true },
+        { id: "unprotected", label: t("state.unprotected"), matches: isUnprotected },
+        { id: "attention", label: t("view.copies"), matches: replicaNeedsAttention },
+      ],
+      chips: [{ id: "node", label: t("col.node"), value: nodeOf, valueText: (value) => value }],
+      empty: () => emptyState(t("empty.replicas"), withDocumentation(t("empty.replicas.say"), "high-availability")),
+      columns: [
+        {
+          key: "state",
+          label: t("col.protection"),
+          class: "k-state",
+          value: (row) => `${protectionRank(row)} ${replicaRank(row)}`,
+          cell: (row) => stateMark(protectionState(row)),
+        },
+        nameColumn(),
+        { key: "node", label: t("col.runs-on"), class: "k-a labelled", value: nodeOf, cell: nodeOf },
+        { key: "other", label: t("col.standby"), class: "k-b labelled", value: otherNodeOf, cell: otherNodeOf },
+        {
+          key: "copies",
+          label: t("replica.title"),
+          class: "p2 replica-state labelled",
+          value: replicaRank,
+          cell: (row) => [stateMark(replicaState(row)), replicaProgress(row)],
+        },
+        { key: "priority", label: t("col.priority"), class: "p4 num", value: priorityOf, cell: priorityOf },
+        {
+          key: "say",
+          label: t("col.say"),
+          class: "p3 wide",
+          value: detailsOf,
+          cell: (row) => h("span", { title: detailsOf(row) }, detailsOf(row)),
+        },
+      ],
+    },
+    detail: {
+      alsoWatch: ["vms", "nodes"],
+      subscribeTo,
+      subtitle: (row) => h("a", { class: "link", href: to("machines", row.id) }, t("replica.open-vm")),
+      body: (row) => [failoverSection(row), replicaSection(rowsOf("vms").get(row.id) ?? { id: row.id, ours: false })],
+    },
+  });

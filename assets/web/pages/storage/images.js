@@ -1,0 +1,122 @@
+// Images: what VMs are created from.
+import { fact, section } from "../../components/detail_panel.js";
+import { withDocumentation } from "../../components/documentation_link.js";
+import { h } from "../../components/dom.js";
+import { emptyState } from "../../components/empty_state.js";
+import { column, nameColumn, resourcePage } from "../../components/lists/resource_page.js";
+import { stateMark } from "../../components/status.js";
+import { time } from "../../components/time.js";
+import { writeButton } from "../../components/write_buttons.js";
+import { bytes, errorText, number, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
+import { to } from "../../router.js";
+import { rowsOf } from "../../store.js";
+import { removeImage } from "../delete_dialogs.js";
+
+const stateOf = (image) => (image.problem ? "failed" : image.state);
+/** VMs whose first disk was created from this image. */
+const vmsFromImage = (image) => [...rowsOf("vms").values()].filter((vm) => vm.image === image.name);
+
+/** How many VMs use the image, also those whose disk depends on it under another name. */
+const vmCount = (image) => Math.max(image.vms ?? 0, vmsFromImage(image).length);
+
+function imageDetails(image) {
+  const users = vmsFromImage(image);
+  return [
+    image.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, errorText(image.problem)))),
+    h(
+      "dl",
+      { class: "facts" },
+      fact(t("col.version"), image.version),
+      fact(t("col.signature"), image.signed ? t("signed") : stateMark("unsigned")),
+      fact(t("col.format"), image.iso ? "ISO" : image.format),
+      fact(t("col.size"), bytes(image.size_bytes)),
+      fact(t("fact.grows"), !image.iso && `${number(image.virtual_gb)} GiB`),
+      fact(t("fact.firmware"), image.firmware?.toUpperCase()),
+      fact(t("col.source"), image.source),
+      fact("SHA-256", h("span", { class: "mono" }, image.sha256)),
+      fact(t("fact.created"), time(image.created_at)),
+      fact(t("fact.id"), h("span", { class: "mono" }, image.id)),
+    ),
+    section(
+      t("image.users"),
+      users
+        .slice(0, 50)
+        .map((vm) =>
+          h(
+            "li",
+            {},
+            stateMark(vm.state),
+            h("a", { class: "strong clip", href: to("machines", vm.id) }, vm.name),
+            h("span", { class: "end" }, vm.node),
+          ),
+        ),
+      image.vms ? t("image.needed", { n: number(image.vms) }) : t("image.unused"),
+    ),
+  ];
+}
+
+/** The page. */
+export const imagesPage = (rest) =>
+  resourcePage({
+    name: "images",
+    kind: "images",
+    rest,
+    list: {
+      empty: () =>
+        emptyState(
+          t("empty.images"),
+          withDocumentation(t("empty.images.say"), "images"),
+          t("image.pull"),
+          to("images", "new"),
+          t("image.upload"),
+          to("images", "upload"),
+        ),
+      create: { text: t("image.pull"), short: t("pull"), address: to("images", "new") },
+      secondary: { text: t("image.upload"), short: t("upload"), address: to("images", "upload") },
+      columns: [
+        column("state", "col.state", (image) => stateMark(stateOf(image)), { class: "k-state", value: stateOf }),
+        nameColumn(),
+        column("version", "col.version", (image) => image.version, { class: "k-a labelled" }),
+        column("signed", "col.signature", (image) => (image.signed ? t("signed") : stateMark("unsigned")), {
+          class: "p2",
+        }),
+        column("size_bytes", "col.size", (image) => bytes(image.size_bytes), { class: "num k-b" }),
+        column("virtual_gb", "col.disk", (image) => (image.iso ? "ISO" : `${number(image.virtual_gb)} GiB`), {
+          class: "num",
+        }),
+        {
+          key: "users",
+          label: t("image.users"),
+          class: "num p2",
+          value: (image) => vmCount(image),
+          cell: (image) => number(vmCount(image)),
+        },
+        column("source", "col.source", (image) => (image.problem ? errorText(image.problem) : image.source), {
+          class: "p4",
+        }),
+      ],
+    },
+    detail: {
+      alsoWatch: ["vms"],
+      state: stateOf,
+      subtitle: (image) => image.version,
+      actions: (image, visit) => [
+        isAllowed("vm.create") &&
+          h(
+            "a",
+            { class: "btn compact", href: `${to("machines", "new")}?image=${encodeURIComponent(image.name)}` },
+            t("vm.create"),
+          ),
+        writeButton(
+          h(
+            "button",
+            { type: "button", class: "btn compact danger", onclick: () => removeImage(image, visit) },
+            t("delete"),
+          ),
+          "image.delete",
+        ),
+      ],
+      body: imageDetails,
+    },
+  });

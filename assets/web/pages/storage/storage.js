@@ -1,0 +1,188 @@
+// Storage: pools, and retained disks of deleted VMs.
+import { isUsedInPart } from "../../attention.js";
+import { capacityBar } from "../../components/capacity.js";
+import { fact, section } from "../../components/detail_panel.js";
+import { withDocumentation } from "../../components/documentation_link.js";
+import { h } from "../../components/dom.js";
+import { emptyState } from "../../components/empty_state.js";
+import { column, fullWidthList, nameColumn, resourcePage } from "../../components/lists/resource_page.js";
+import { stateMark } from "../../components/status.js";
+import { time } from "../../components/time.js";
+import { writeButton } from "../../components/write_buttons.js";
+import { bytes, number, t } from "../../i18n.js";
+import { to } from "../../router.js";
+import { rowsOf } from "../../store.js";
+import { deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
+import { poolCapacity } from "../overview.js";
+
+const poolState = (pool) => (isUsedInPart(pool) ? "attention" : pool.problem ? "failed" : "ready");
+const kindOf = (pool) => t(`kind.${pool.kind}`);
+const tabLinks = (retained) => [
+  { text: t("storage.pools"), address: to("storage"), count: "pools", isCurrent: !retained },
+  { text: t("storage.kept"), address: to("storage", "kept"), count: "disks", isCurrent: retained },
+];
+const diskButton = (disk, key, run) =>
+  writeButton(
+    h(
+      "button",
+      {
+        type: "button",
+        class: "btn compact",
+        "aria-label": t(`${key}.of`, { name: disk.vm }),
+        onclick: (event) => {
+          event.stopPropagation();
+          run(disk);
+        },
+      },
+      t(key),
+    ),
+    "disk.delete",
+  );
+const diskButtons = (disk) =>
+  disk.state === "deleting"
+    ? stateMark("destroying", t("disk.deleting"))
+    : h("span", { class: "btns" }, diskButton(disk, "disk.delete", deleteDisk), diskButton(disk, "forget", forgetDisk));
+
+/** A node's share of a pool. A disk has to fit on one node. */
+function nodeShare(pool, share) {
+  const node = h("a", { class: "strong", href: to("nodes", share.node) }, share.node);
+  if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, share.problem));
+  const size = bytes(pool.available_bytes[share.node] ?? 0);
+  return h(
+    "li",
+    {},
+    node,
+    h("span", { class: "muted" }, t("pool.part", { free: bytes(share.free_bytes), all: bytes(share.capacity_bytes) })),
+    h("span", { class: "end" }, t("pool.part.fits", { size })),
+  );
+}
+
+/** The fullest node first. */
+const nodeShares = (pool) =>
+  [...pool.nodes]
+    .sort((a, b) => (pool.available_bytes[a.node] ?? 0) - (pool.available_bytes[b.node] ?? 0))
+    .map((share) => nodeShare(pool, share));
+
+function poolDetails(pool) {
+  const retained = [...rowsOf("disks").values()].filter((disk) => disk.pool === pool.name);
+  return [
+    pool.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, pool.problem))),
+    poolCapacity(pool, t("col.use")),
+    h(
+      "dl",
+      { class: "facts" },
+      fact(t("col.kind"), kindOf(pool)),
+      fact(t("col.path"), h("span", { class: "mono" }, pool.path)),
+      fact(t("field.reserve_percent"), number(pool.reserve_percent), bytes(pool.reserved_bytes)),
+      fact(t("fact.id"), h("span", { class: "mono" }, pool.id)),
+    ),
+    section(t("pool.parts"), nodeShares(pool), t("pool.parts.none")),
+    section(
+      t("storage.kept"),
+      retained.map((disk) =>
+        h(
+          "li",
+          {},
+          h("b", { class: "strong clip" }, disk.vm),
+          h("span", { class: "muted" }, `${number(disk.size_gb)} GiB`),
+          h("span", { class: "end" }, diskButtons(disk)),
+        ),
+      ),
+      t("kept.none"),
+    ),
+  ];
+}
+
+function poolsPage(rest) {
+  return resourcePage({
+    name: "storage",
+    kind: "pools",
+    rest,
+    list: {
+      empty: () =>
+        emptyState(
+          t("empty.pools"),
+          withDocumentation(t("empty.pools.say"), "storage"),
+          t("pool.create"),
+          to("storage", "new"),
+        ),
+      links: tabLinks(false),
+      create: { text: t("pool.create"), short: t("create"), address: to("storage", "new") },
+      columns: [
+        {
+          key: "state",
+          label: t("col.state"),
+          class: "k-state",
+          value: poolState,
+          cell: (pool) => stateMark(poolState(pool)),
+        },
+        nameColumn(),
+        column("kind", "col.kind", kindOf, { class: "p2" }),
+        column("path", "col.path", (pool) => h("span", { class: "mono" }, pool.path), { class: "k-a" }),
+        column("free_bytes", "col.free", (pool) => bytes(pool.free_bytes), { class: "num k-b labelled" }),
+        column("capacity_bytes", "col.capacity", (pool) => bytes(pool.capacity_bytes), { class: "num" }),
+        {
+          key: "use",
+          label: t("col.use"),
+          class: "p2 meter-cell",
+          value: (pool) => 1 - pool.free_bytes / (pool.capacity_bytes || 1),
+          cell: (pool) =>
+            capacityBar(
+              pool.capacity_bytes - pool.free_bytes,
+              pool.capacity_bytes,
+              1 - pool.reserved_bytes / (pool.capacity_bytes || 1),
+              t("col.use"),
+            ),
+        },
+      ],
+    },
+    detail: {
+      alsoWatch: ["disks"],
+      state: poolState,
+      subtitle: (pool) => t("pool.say", { free: bytes(pool.free_bytes), all: bytes(pool.capacity_bytes) }),
+      actions: (pool, visit) => [
+        writeButton(
+          h(
+            "button",
+            { type: "button", class: "btn compact danger", onclick: () => removePool(pool, visit) },
+            t("remove"),
+          ),
+          "pool.delete",
+        ),
+      ],
+      body: poolDetails,
+    },
+  });
+}
+
+const retainedDisksPage = () =>
+  fullWidthList(
+    "storage",
+    {
+      kind: "disks",
+      sort: "since.down",
+      links: tabLinks(true),
+      text: (disk) => [disk.vm, disk.path, disk.pool, disk.image].join(" "),
+      footer: (rows) => [
+        t("rows", { n: number(rows.length) }),
+        `${number(rows.reduce((sum, disk) => sum + disk.size_gb, 0))} GiB`,
+      ],
+      empty: () => emptyState(t("empty.disks"), t("empty.disks.say")),
+      columns: [
+        column("vm", "col.of", (disk) => disk.vm, { head: true, class: "name k-name" }),
+        column("size_gb", "col.size", (disk) => `${number(disk.size_gb)} GiB`, { class: "num k-b" }),
+        column("node", "col.node", (disk) => disk.node, { class: "k-a" }),
+        column("path", "col.path", (disk) => h("span", { class: "mono", title: disk.path }, disk.path), {
+          class: "p2 wide",
+        }),
+        column("pool", "col.pool", (disk) => disk.pool, { class: "p2" }),
+        column("image", "col.image", (disk) => disk.image || "–", { class: "p3" }),
+        column("since", "col.since", (disk) => time(disk.since), { class: "p2" }),
+        { key: "deed", label: t("more"), class: "k-state action-cell", cell: diskButtons },
+      ],
+    },
+    (rest) => rest[0] === "kept",
+  );
+
+/** The page. */
+export const storagePage = (rest) => (rest[0] === "kept" ? retainedDisksPage() : poolsPage(rest));

@@ -1,0 +1,54 @@
+// Plans, the named sizes of VMs: their texts, and their lines in the settings.
+import { h } from "../../components/dom.js";
+import { actionDialog } from "../../components/forms/action_dialog.js";
+import { toast } from "../../components/toast.js";
+import { mebibytes, number, t } from "../../i18n.js";
+import { reloadSoon } from "../../store.js";
+import { changeButton, showFailure } from "./vm_dialog.js";
+
+export const LIMITS = ["disk_iops", "disk_mib_s", "network_mbit_s"];
+
+/** The vCPUs and the memory of a plan or a VM. */
+export const sizeText = (row) => `${number(row.vcpu)} vCPU, ${mebibytes(row.memory_mb)}`;
+
+/** The limits that are set, as one text. */
+export const limitsText = (limits = {}) =>
+  LIMITS.filter((name) => limits[name])
+    .map((name) => t(`limit.${name}`, { n: number(limits[name]) }))
+    .join(", ");
+
+/** What a chosen plan means besides its size, for the note beside the field. */
+export const planNote = (plan) =>
+  [t(plan.dedicated ? "vm-plan.dedicated.say" : "vm-plan.shared.say"), limitsText(plan)]
+    .filter(Boolean)
+    .join(` ${t("group.limits")}: `);
+
+function deletePlan({ name }) {
+  actionDialog({
+    action: "RemovePlan",
+    fixed: { plan: name },
+    title: t("vm-plan.delete.title", { name }),
+    text: t("vm-plan.delete.say"),
+    button: t("vm-plan.delete.do", { name }),
+    danger: true,
+    done() {
+      reloadSoon("plans", 0);
+      toast(t("vm-plan.deleted", { name }));
+    },
+  }).catch(showFailure);
+}
+
+export function planLine(plan) {
+  const disk = plan.disk_gb > 0 && t("vm-plan.disk", { gib: number(plan.disk_gb) });
+  return h(
+    "li",
+    { class: "plan-line" },
+    h("b", { class: "strong clip", title: plan.name }, plan.name),
+    h(
+      "span",
+      { class: "grow secondary" },
+      [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan)].filter(Boolean).join(" · "),
+    ),
+    changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
+  );
+}

@@ -1,0 +1,74 @@
+// The tab Schedules of a VM.
+import { h } from "../../components/dom.js";
+import { actionDialog } from "../../components/forms/action_dialog.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { toast } from "../../components/toast.js";
+import { dateTime, findText, number, t } from "../../i18n.js";
+import { path } from "./vm_actions.js";
+import { changeButton, showFailure, vmDialog } from "./vm_dialog.js";
+
+const ACTIONS = ["snapshot", "start", "stop", "reboot"];
+const BAD_RESULTS = ["failed", "refused", "missed"];
+
+const add = (vm) =>
+  vmDialog(vm, "AddSchedule", "schedule-add", {
+    formOptions: {
+      preset: { cron: "0 3 * * *" },
+      overrides: {
+        action: { choices: ACTIONS.map((action) => [action, t(`scheduled.${action}`)]) },
+        keep: { default: 7, minimum: 1 },
+      },
+    },
+    adjust: ({ keep, ...values }) => (keep && values.action === "snapshot" ? { ...values, keep } : values),
+    done: (answer) => toast(t("schedule-add.next", { time: dateTime(answer.next_at) })),
+  });
+
+const remove = (schedule, what) =>
+  actionDialog({
+    action: "RemoveSchedule",
+    fixed: { schedule: schedule.id },
+    title: t("schedule-remove.title"),
+    text: t(schedule.action === "snapshot" ? "schedule-remove.say.snapshots" : "schedule-remove.say", { what }),
+    button: t("schedule-remove.do"),
+    danger: true,
+    done: () => toast(t("schedule-remove.said")),
+  }).catch(showFailure);
+
+function scheduleLine(schedule) {
+  const { cron, keep, last_at: lastAt, last_result: result } = schedule;
+  const action = t(`scheduled.${schedule.action}`);
+  const what = `${action}, ${cron}`;
+  return h(
+    "li",
+    {},
+    h(
+      "div",
+      { class: "grow" },
+      h("b", { class: "strong" }, action),
+      " · ",
+      h("span", { class: "mono" }, cron),
+      " UTC",
+      keep > 0 && ` · ${t("schedule.keeps", { n: number(keep) })}`,
+      h("p", { class: "muted" }, t("schedule.next", { time: dateTime(schedule.next_at) })),
+      lastAt &&
+        h(
+          "p",
+          { class: BAD_RESULTS.includes(result) ? "bad" : "muted" },
+          t("schedule.last", { time: dateTime(lastAt), result: findText(`run.${result}`) ?? result }),
+        ),
+    ),
+    changeButton(t("delete"), "schedule.change", () => remove(schedule, what), what),
+  );
+}
+
+/** `currentVm()`: the VM as it is now. */
+export const schedulesTab = (id, currentVm) =>
+  loadedList({
+    path: path({ id }, "schedules"),
+    tables: ["schedule", "operation"],
+    title: t("tab.schedules"),
+    lines: (schedules) => schedules.map(scheduleLine),
+    emptyText: t("schedule.none"),
+    button: () => changeButton(t("schedule-add"), "schedule.change", () => add(currentVm())),
+    note: t("schedule.times"),
+  });

@@ -1,0 +1,123 @@
+// VMs: the list, with the selected VM beside it.
+import { needsAttention } from "../../attention.js";
+import { watchCluster } from "../../cluster_state.js";
+import { withDocumentation } from "../../components/documentation_link.js";
+import { h } from "../../components/dom.js";
+import { emptyState } from "../../components/empty_state.js";
+import { gridView } from "../../components/lists/grid_view.js";
+import { listPage } from "../../components/lists/list_page.js";
+import { masterDetail } from "../../components/lists/master_detail.js";
+import { treeView } from "../../components/lists/tree_view.js";
+import { isOnUnreachableNode, isRunning, isStale, statusText, vmMark } from "../../components/status.js";
+import { mebibytes, number, t } from "../../i18n.js";
+import { to } from "../../router.js";
+import { watchStream } from "../../store.js";
+import { vmDetail } from "./vm.js";
+import { vmSelection } from "./vm_bulk.js";
+
+/** The columns of the list. */
+const vmColumns = () => [
+  { key: "state", label: t("col.state"), class: "k-state", value: (vm) => statusText(vm.state), cell: vmMark },
+  { key: "name", label: t("col.name"), class: "name k-name", head: true, value: (vm) => vm.name, cell: nameCell },
+  {
+    key: "address",
+    label: t("col.address"),
+    class: "k-a",
+    value: (vm) => sortable(vm.addresses?.[0]),
+    cell: (vm) => vm.addresses?.[0] ?? "",
+  },
+  { key: "node", label: t("col.node"), class: "k-b", value: (vm) => vm.node, cell: (vm) => vm.node },
+  { key: "vcpu", label: t("col.vcpu"), class: "num", value: (vm) => vm.vcpu, cell: (vm) => number(vm.vcpu) },
+  {
+    key: "memory",
+    label: t("col.memory"),
+    class: "num",
+    value: (vm) => vm.memory_mb,
+    cell: (vm) => mebibytes(vm.memory_mb),
+  },
+  {
+    key: "disk",
+    label: t("col.disk"),
+    class: "num p3",
+    value: (vm) => vm.disk_gb,
+    cell: (vm) => (vm.disk_gb ? `${number(vm.disk_gb)} GiB` : "–"),
+  },
+  { key: "image", label: t("col.image"), class: "p2", value: (vm) => vm.image, cell: (vm) => vm.image },
+  { key: "project", label: t("col.project"), class: "p4", value: (vm) => vm.project, cell: (vm) => vm.project },
+];
+
+const nameCell = (vm) =>
+  vm.ours === false
+    ? h(
+        "span",
+        { class: "name-and-tags" },
+        h("span", { class: "clip" }, vm.name),
+        h("span", { class: "tag" }, statusText("foreign")),
+      )
+    : vm.name;
+
+function sortable(address) {
+  return (address ?? "")
+    .split(".")
+    .map((part) => part.padStart(3, "0"))
+    .join(".");
+}
+
+function totals(rows) {
+  const sum = (field) => rows.reduce((total, vm) => total + (vm[field] || 0), 0);
+  return [
+    t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) }),
+    `${number(sum("vcpu"))} vCPU`,
+    mebibytes(sum("memory_mb")),
+  ];
+}
+
+/** The page; `rest`: the address after `machines`. */
+export function vmsPage(rest) {
+  let page = null;
+  const list = listPage({
+    kind: "vms",
+    title: t("place.machines"),
+    columns: vmColumns(),
+    selection: vmSelection(),
+    footer: totals,
+    sort: "name",
+    text: (vm) =>
+      [vm.name, vm.image, vm.project, vm.id, ...(vm.addresses ?? []), ...(vm.macs ?? []), ...(vm.tags ?? [])].join(" "),
+    views: [
+      { id: "all", label: t("view.all"), matches: () => true },
+      { id: "attention", label: t("view.attention"), matches: (vm) => needsAttention(vm) || isOnUnreachableNode(vm) },
+      { id: "running", label: t("view.running"), matches: isRunning },
+      { id: "foreign", label: t("view.foreign"), matches: (vm) => vm.ours === false },
+    ],
+    chips: [
+      { id: "state", label: t("col.state"), value: (vm) => vm.state, valueText: statusText },
+      { id: "node", label: t("col.node"), value: (vm) => vm.node, valueText: (value) => value },
+    ],
+    layouts: [
+      { id: "table", label: t("layout.table"), icon: "table" },
+      { id: "tree", label: t("layout.tree"), icon: "tree", make: treeView },
+      { id: "grid", label: t("layout.grid"), icon: "grid", make: gridView },
+    ],
+    subscribeTo: [watchCluster, (draw) => watchStream((type) => type === "connection" && draw())],
+    fingerprint: isStale,
+    open: (vm) => page.visit(vm.id),
+    address: (vm) => to("machines", vm.id),
+    empty: () =>
+      emptyState(
+        t("empty.vms"),
+        withDocumentation(t("empty.vms.say"), "virtual-machines"),
+        t("vm.create"),
+        to("machines", "new"),
+      ),
+    create: { text: t("vm.create"), short: t("create"), address: to("machines", "new") },
+  });
+  page = masterDetail({
+    pageName: "machines",
+    title: t("place.machines"),
+    list,
+    rest,
+    detailOf: vmDetail,
+  });
+  return page;
+}

@@ -34,10 +34,8 @@ def report_processors(engine: Engine, **processors: HostProcessor) -> None:
 def report_running(engine: Engine, vm: str, processor: GuestProcessor | None = None) -> None:
     """Let the node of a VM report that it runs in its present generation."""
     row = get_vm(engine.reader, vm)
-    report = ReportVm(
-        vm=vm, node=row["node"], state="running", observed_generation=row["generation"], processor=processor
-    )
-    engine.run(report, node=row["node"])
+    report = ReportVm(vm=vm, node=row.node, state="running", observed_generation=row.generation, processor=processor)
+    engine.run(report, node=row.node)
 
 
 def boot(engine: Engine, vm: str) -> None:
@@ -57,15 +55,15 @@ def running_vm(engine: Engine, name: str, node: str, **fields: object) -> str:
 
 def node_of(engine: Engine, vm: str) -> str:
     """Return the id of a VM's node."""
-    return str(get_vm(engine.reader, vm)["node"])
+    return get_vm(engine.reader, vm).node
 
 
 def move(engine: Engine, vm: str, target: str = "") -> str:
     """Run all commands of a migration, and return its target."""
     row = get_vm(engine.reader, vm)
-    target, ids = engine.run(MigrateVm(vm=vm, target=target))["node"], {"vm": vm, "generation": row["generation"]}
+    target, ids = engine.run(MigrateVm(vm=vm, target=target))["node"], {"vm": vm, "generation": row.generation}
     engine.run(ReportTargetReady(node=target, port=49152, **ids), node=target)
     for command in (CompleteMigration, ReportLeftover):
-        engine.run(command(node=row["node"], **ids), node=row["node"])
+        engine.run(command(node=row.node, **ids), node=row.node)
     report_running(engine, vm)
     return target

@@ -66,6 +66,6 @@ class RecordConsole(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        text = event_text(f"vm.console-opened.{self.kind}", name=get_vm(tx, self.vm)["name"], user=self.user)
+        text = event_text(f"vm.console-opened.{self.kind}", name=get_vm(tx, self.vm).name, user=self.user)
         tx.event("vm.console-opened", "vm", self.vm, text)
         return {"vm": self.vm}

@@ -12,6 +12,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.features.firewall.effective_rules import EffectiveRules
 from girginosvm.features.firewall.rules import OPEN, PRESETS, FirewallPolicy, named_groups
 from girginosvm.features.network import service as networks
+from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -79,12 +80,12 @@ def apply_preset_to_new_vm(tx: Tx, vm: str, preset: str, network: str) -> None:
         store(tx, vm, policy)
 
 
-def require_chosen_policy(tx: Tx, vm: Row, network: str) -> None:
+def require_chosen_policy(tx: Tx, vm: VmView, network: str) -> None:
     """Raise Conflict ``firewall-missing`` if the network has a preset, and no user has set a firewall for the VM."""
     row = networks.get_network(tx, network)
-    if row["firewall"] != "open" and not tx.one("SELECT 1 FROM firewall WHERE vm = ?", (vm["id"],)):
-        detail = f"VMs in network {row['name']} get the firewall {row['firewall']}, but VM {vm['name']} has none"
-        hint = f"choose one first, which may be open: girginosvm fw preset {vm['name']} --name PRESET"
+    if row["firewall"] != "open" and not tx.one("SELECT 1 FROM firewall WHERE vm = ?", (vm.id,)):
+        detail = f"VMs in network {row['name']} get the firewall {row['firewall']}, but VM {vm.name} has none"
+        hint = f"choose one first, which may be open: girginosvm fw preset {vm.name} --name PRESET"
         raise Conflict("firewall-missing", detail, hint=hint)
 
 

@@ -8,8 +8,8 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.vm import tasks
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 GuestUser = Annotated[
@@ -22,11 +22,11 @@ GuestUser = Annotated[
 ]
 
 
-def _get_vm_with_agent(tx: Tx, vm: str) -> Row:
+def _get_vm_with_agent(tx: Tx, vm: str) -> Vm:
     row = tasks.get_idle_vm(tx, vm)
     if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state = 'running' AND agent = 1", (vm,)):
-        hint = f"start the VM, and install qemu-guest-agent in it: girginosvm vm console {row['name']}"
-        raise Conflict("guest-agent-failed", f"no guest agent runs in VM {row['name']}", hint=hint)
+        hint = f"start the VM, and install qemu-guest-agent in it: girginosvm vm console {row.name}"
+        raise Conflict("guest-agent-failed", f"no guest agent runs in VM {row.name}", hint=hint)
     return row
 
 
@@ -38,9 +38,9 @@ class AddSshKeysTask(tasks.Task, frozen=True, kw_only=True):
     user: str
     keys: tuple[str, ...]
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
-        text = event_text("vm.ssh-keys-added", name=vm["name"], user=self.user)
-        tx.event("vm.ssh-keys-added", "vm", vm["id"], text, keys="\n".join(self.keys))
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        text = event_text("vm.ssh-keys-added", name=vm.name, user=self.user)
+        tx.event("vm.ssh-keys-added", "vm", vm.id, text, keys="\n".join(self.keys))
         return False
 
 
@@ -79,8 +79,8 @@ class SetPasswordTask(tasks.Task, frozen=True, kw_only=True):
     user: str
     password: str
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
-        tx.event("vm.password-set", "vm", vm["id"], event_text("vm.password-set", name=vm["name"], user=self.user))
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        tx.event("vm.password-set", "vm", vm.id, event_text("vm.password-set", name=vm.name, user=self.user))
         return False
 
 

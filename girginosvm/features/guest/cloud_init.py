@@ -79,5 +79,5 @@ class SetUserData(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_vm(tx, self.vm, allow_deleting=False)
         tx.execute("INSERT OR REPLACE INTO user_data_draft VALUES (?, ?)", (self.vm, self.user_data))
-        tx.event("vm.user-data-set", "vm", self.vm, event_text("vm.user-data-set", name=row["name"]))
+        tx.event("vm.user-data-set", "vm", self.vm, event_text("vm.user-data-set", name=row.name))
         return {"vm": self.vm, "state": "draft"}

@@ -29,7 +29,7 @@ async def _show_user_data(context: NodeContext, request: ShowUserData, actor: Ac
 
 
 async def _check_user_data(context: NodeContext, command: SetUserData, actor: Actor) -> SetUserData:
-    has_keys = await context.read(lambda reader: get_vm(reader, command.vm)["ssh_keys"] != "[]")
+    has_keys = await context.read(lambda reader: get_vm(reader, command.vm).ssh_keys != "[]")
     return replace(
         command, user_data=await asyncio.to_thread(normalize_user_data, command.user_data, has_keys=has_keys)
     )

@@ -13,8 +13,8 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, plan_snapshot
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.options import get_options, store_options
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -26,13 +26,13 @@ class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
 
     snapshot: CreateSnapshotTask | None
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         if self.snapshot is not None:
             self.snapshot.complete(tx, vm, result)
-        options = get_options(tx, vm["id"])
-        store_options(tx, vm["id"], msgspec.structs.replace(options, instance=options.instance + 1, network_only=True))
-        tx.execute("UPDATE vm SET reboots = reboots + 1, reboot_force = 0 WHERE id = ?", (vm["id"],))
-        tx.event("vm.network-reset", "vm", vm["id"], event_text("vm.network-reset", name=vm["name"]))
+        options = get_options(tx, vm.id)
+        store_options(tx, vm.id, msgspec.structs.replace(options, instance=options.instance + 1, network_only=True))
+        tx.execute("UPDATE vm SET reboots = reboots + 1, reboot_force = 0 WHERE id = ?", (vm.id,))
+        tx.event("vm.network-reset", "vm", vm.id, event_text("vm.network-reset", name=vm.name))
         return True
 
 

@@ -16,8 +16,8 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 Target = Annotated[
@@ -72,23 +72,23 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
-        if replicas.replica_nodes(tx, self.vm) == (row["node"],):
+        if replicas.replica_nodes(tx, self.vm) == (row.node,):
             return self._add_copy(tx, row)
         replicas.require_no_replicas(tx, row)
         if get_options(tx, self.vm).tpm:
-            detail = f"cannot replicate VM {row['name']}: after a failover it would lack the keys in its TPM"
+            detail = f"cannot replicate VM {row.name}: after a failover it would lack the keys in its TPM"
             raise Conflict("tpm-not-replicated", detail)
-        if self.target == row["node"]:
-            name = nodes.node_name(tx, row["node"])
-            raise Conflict("same-node", f"VM {row['name']} is on node {name}; the second copy needs another node")
+        if self.target == row.node:
+            name = nodes.node_name(tx, row.node)
+            raise Conflict("same-node", f"VM {row.name} is on node {name}; the second copy needs another node")
         second = self._choose_standby(tx, row)
         disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
         tx.insert(
             "replica_set",
             vm=self.vm,
             created_index=tx.index,
-            name=row["name"],
-            port=replicas.free_port(tx, row["node"], second),
+            name=row.name,
+            port=replicas.free_port(tx, row.node, second),
             secret=self.secret,
             attempt=0,
             discards="",
@@ -102,16 +102,16 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
                 n=disk["n"],
                 minor=replicas.free_minor(tx),
                 pool=disk["pool"],
-                backing=target_path(pool["path"], self.vm, disk["n"], row["generation"] + 1, "raw"),
+                backing=target_path(pool["path"], self.vm, disk["n"], row.generation + 1, "raw"),
                 size_bytes=disk["size_bytes"],
             )
-        for number, node in enumerate((row["node"], second)):
+        for number, node in enumerate((row.node, second)):
             tx.insert("replica", vm=self.vm, node=node, number=number, removing=0, keeps=0, booked=number)
         names = replicas.replica_names(tx, self.vm)
-        tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row["name"], nodes=names))
+        tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row.name, nodes=names))
         return start_disk_copy(tx, row, kind="vm.replicate", pool=disks[0]["pool"])
 
-    def _choose_standby(self, tx: Tx, row: Row) -> str:
+    def _choose_standby(self, tx: Tx, row: Vm) -> str:
         """A failover only boots the VM there, but the standby node is also the only target of a migration."""
         try:
             return choose_node(tx, row, target=self.target, live=not self.failover_only).node
@@ -121,26 +121,26 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             hint = f"{conflict.hint}; or add --failover-only, if the VM need not migrate while it runs"
             raise Conflict("cpu-incompatible", conflict.detail, hint=hint) from conflict
 
-    def _add_copy(self, tx: Tx, row: Row) -> OperationStarted:
+    def _add_copy(self, tx: Tx, row: Vm) -> OperationStarted:
         """Replace a copy whose node was removed. The VM's node sends it everything."""
         second = self._choose_standby(tx, row)
-        port = replicas.free_port(tx, row["node"], second)
-        replicas.end_protection(tx, row["id"])
-        tx.execute("UPDATE replica_set SET port = ? WHERE vm = ?", (port, row["id"]))
-        number = 1 - int(tx.all("SELECT number FROM replica WHERE vm = ? ORDER BY node", (row["id"],))[0]["number"])
-        tx.insert("replica", vm=row["id"], node=second, number=number, removing=0, keeps=0, booked=1)
+        port = replicas.free_port(tx, row.node, second)
+        replicas.end_protection(tx, row.id)
+        tx.execute("UPDATE replica_set SET port = ? WHERE vm = ?", (port, row.id))
+        number = 1 - int(tx.all("SELECT number FROM replica WHERE vm = ? ORDER BY node", (row.id,))[0]["number"])
+        tx.insert("replica", vm=row.id, node=second, number=number, removing=0, keeps=0, booked=1)
         names = replicas.replica_names(tx, self.vm)
-        tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row["name"], nodes=names))
+        tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row.name, nodes=names))
         operation = operations.start(
             tx,
             kind="vm.replicate",
             resource="vm",
-            subject_id=f"{row['id']} copy",
-            name=row["name"],
+            subject_id=f"{row.id} copy",
+            name=row.name,
             node=second,
             generation=1,
         )
-        return OperationStarted(row["id"], operation, row["node"])
+        return OperationStarted(row.id, operation, row.node)
 
 
 @action(
@@ -163,7 +163,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
         if not replicas.uses_replicas(tx, self.vm):
-            raise NotFound("not-replicated", f"the disks of VM {row['name']} are not replicated")
+            raise NotFound("not-replicated", f"the disks of VM {row.name} are not replicated")
         pool = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))[0]["pool"]
         return start_disk_copy(tx, row, kind="vm.unreplicate", pool=pool)
 
@@ -194,26 +194,26 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         if not replicas.uses_replicas(tx, self.vm):
-            raise NotFound("not-replicated", f"the disks of VM {row['name']} are not replicated")
-        old = nodes.unreachable_name(tx, row["node"])
+            raise NotFound("not-replicated", f"the disks of VM {row.name} are not replicated")
+        old = nodes.unreachable_name(tx, row.node)
         if not old:
             raise SafetyCheckFailed(
                 "node-answers",
-                f"VM {row['name']} stays on node {nodes.node_name(tx, row['node'])}, which is online",
+                f"VM {row.name} stays on node {nodes.node_name(tx, row.node)}, which is online",
                 hint="if its host has just failed, wait until girginosvm node list shows it as unreachable; to move "
-                f"the VM while it runs: girginosvm vm migrate {row['name']}",
+                f"the VM while it runs: girginosvm vm migrate {row.name}",
             )
-        other = next((node for node in replicas.replica_nodes(tx, self.vm) if node != row["node"]), "")
+        other = next((node for node in replicas.replica_nodes(tx, self.vm) if node != row.node), "")
         state = _state_of_copy(tx, self.vm, other)
         if not other or (not self.force and state not in ("up-to-date", "consistent")):
             where = nodes.node_name(tx, other) if other else "another node"
             raise SafetyCheckFailed(
                 "replica-outdated",
-                f"cannot start VM {row['name']} on {where}: the state of the copy there is {state}",
+                f"cannot start VM {row.name} on {where}: the state of the copy there is {state}",
                 hint=f"repair {old} if possible; --force uses this copy as it is, without the VM's later writes",
             )
         result = take_over(tx, row, other, kind="vm.promote", force=self.force)
-        names = {"name": row["name"], "node": nodes.node_name(tx, other), "old": old}
+        names = {"name": row.name, "node": nodes.node_name(tx, other), "old": old}
         tx.event("vm.promoted", "vm", self.vm, event_text("vm.promoted", **names))
         return result
 
@@ -262,13 +262,13 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm)
         name = nodes.node_name(tx, self.discard)
         if self.discard not in replicas.replica_nodes(tx, self.vm):
-            raise NotFound("not-replicated", f"node {name} has no copy of the disks of VM {row['name']}")
-        if self.discard == row["node"]:
+            raise NotFound("not-replicated", f"node {name} has no copy of the disks of VM {row.name}")
+        if self.discard == row.node:
             raise SafetyCheckFailed(
                 "replica-in-use",
-                f"VM {row['name']} uses the copy on {name}, so it can't be overwritten",
+                f"VM {row.name} uses the copy on {name}, so it can't be overwritten",
                 hint=f"if you need the other copy, switch host {name} off, then run: "
-                f"girginosvm drbd promote {row['name']}",
+                f"girginosvm drbd promote {row.name}",
             )
-        text = event_text("vm.copy-discarded", name=row["name"], node=name)
+        text = event_text("vm.copy-discarded", name=row.name, node=name)
         tx.event("vm.copy-discarded", "vm", self.vm, text)

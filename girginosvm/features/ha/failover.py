@@ -15,6 +15,7 @@ from girginosvm.features.ha.policy import Policy, change_vm, load_policy
 from girginosvm.features.migration.disks import LeftoverKind
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, request_change
 from girginosvm.features.vm.tasks import cancel_task
 from girginosvm.state.reader import Reader
@@ -108,9 +109,9 @@ def is_recorded(db: Reader | Tx, row: Row, decision: Decision) -> bool:
     return msgspec.json.decode(last["reason"], type=Message).code == decision.reason.code
 
 
-def take_over(tx: Tx, row: Row, node: str, *, kind: str, force: bool) -> OperationStarted:
+def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> OperationStarted:
     """Give a VM to the node that has the other copy of its disks. ``kind`` is the operation's."""
-    vm, old = row["id"], row["node"]
+    vm, old = row.id, row.node
     cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
     row = get_vm(tx, vm)
     # Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to choose.
@@ -125,9 +126,11 @@ def take_over(tx: Tx, row: Row, node: str, *, kind: str, force: bool) -> Operati
         tx.execute(
             "INSERT INTO vm_leftover (node, vm, name, generation, disks, moved) VALUES (?, ?, ?, ?, '[]', ?) "
             "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
-            (host, vm, row["name"], row["generation"], LeftoverKind.TAKEN_OVER.value),
+            (host, vm, row.name, row.generation, LeftoverKind.TAKEN_OVER.value),
         )
     tx.execute("UPDATE vm_found SET state = 'stopped', reason = 'host failed' WHERE vm = ?", (vm,))
     nodes.delete_report_numbers(tx, f"vm {vm}")
-    tx.execute("UPDATE placement SET node = ?, generation = ? WHERE vm = ?", (node, row["generation"] + 1, vm))
-    return request_change(tx, {**row, "node": node}, kind, node=node, power="on", stop_mode="", stop_by_ms=0)
+    tx.execute("UPDATE placement SET node = ?, generation = ? WHERE vm = ?", (node, row.generation + 1, vm))
+    return request_change(
+        tx, msgspec.structs.replace(row, node=node), kind, node=node, power="on", stop_mode="", stop_by_ms=0
+    )

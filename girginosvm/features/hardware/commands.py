@@ -19,11 +19,11 @@ from girginosvm.features.vm import tasks
 from girginosvm.features.vm.capacity import require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.requirements import require_firmware, require_uefi
 from girginosvm.features.vm.rows import check_name_free
 from girginosvm.features.vm.service import get_vm, set_desired
 from girginosvm.features.vm_plan.service import Plan, get_plan
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 _LABELS: Final = frozenset({"name", "tags", "notes", "external_id"})
@@ -46,8 +46,8 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
 
     options: VmOptions
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
-        store_options(tx, vm["id"], self.options)
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        store_options(tx, vm.id, self.options)
         return True
 
 
@@ -129,7 +129,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         is_label = _LABELS.issuperset(self.changes())
         row = get_vm(tx, self.vm, allow_deleting=False) if is_label else tasks.get_idle_vm(tx, self.vm)
         self._set_labels(tx, row)
-        text = event_text("vm.changed", name=row["name"], what=", ".join(self.changes()))
+        text = event_text("vm.changed", name=row.name, what=", ".join(self.changes()))
         tx.event("vm.changed", "vm", self.vm, text, **{name: str(getattr(self, name)) for name in self.changes()})
         needed_restart = bool(tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,)))
         if is_label:
@@ -137,10 +137,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         before, plan = get_options(tx, self.vm), get_plan(tx, self.plan) if self.plan else None
         options = self._options(tx, row, plan)
         # A VM whose creation has failed can be made smaller.
-        if row["adopted"] or _live_part(options) != _live_part(before):
+        if row.adopted or _live_part(options) != _live_part(before):
             tasks.get_own_vm(tx, self.vm)
         size = self._size(tx, row, plan, options)
-        is_resized = any(row[name] != value for name, value in size.items())
+        is_resized = any(getattr(row, name) != value for name, value in size.items())
         has_new_processor = self._set_processor(tx, row)
         is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
         needs_restart = tasks.has_guest(tx, self.vm) and (
@@ -157,47 +157,47 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
         return VmChanged(self.vm, needs_restart or needed_restart, operation)
 
-    def _size(self, tx: Tx, row: Row, plan: Plan | None, options: VmOptions) -> dict[str, Any]:
+    def _size(self, tx: Tx, row: Vm, plan: Plan | None, options: VmOptions) -> dict[str, Any]:
         """The new columns of the VM."""
-        vcpu = self.vcpu or row["vcpu"]
-        memory_bytes = self.memory_mb * MIB if self.memory_mb else row["memory_bytes"]
+        vcpu = self.vcpu or row.vcpu
+        memory_bytes = self.memory_mb * MIB if self.memory_mb else row.memory_bytes
         if plan:
             plan.require_size(vcpu=self.vcpu, memory_mb=self.memory_mb)
             vcpu, memory_bytes = plan.vcpu, plan.memory_mb * MIB
-        elif options.plan and (vcpu, memory_bytes) != (row["vcpu"], row["memory_bytes"]):
-            detail = f"VM {row['name']} has the size of its plan {options.plan}"
+        elif options.plan and (vcpu, memory_bytes) != (row.vcpu, row.memory_bytes):
+            detail = f"VM {row.name} has the size of its plan {options.plan}"
             raise Invalid("body-invalid", detail, hint='choose another plan with --plan NAME, or add --plan ""')
-        firmware = self.firmware or row["firmware"]
+        firmware = self.firmware or row.firmware
         require_uefi(firmware, options)
         require_cpus(tx, row, vcpu)
         require_capacity(tx, row, memory_bytes=0, firmware=self.firmware or "")
         return {"vcpu": vcpu, "memory_bytes": memory_bytes, "firmware": firmware}
 
     def _change_while_off(
-        self, tx: Tx, row: Row, plan: Plan | None, before: VmOptions, options: VmOptions, memory_bytes: int
+        self, tx: Tx, row: Vm, plan: Plan | None, before: VmOptions, options: VmOptions, memory_bytes: int
     ) -> bool:
         """Book memory and cores, and check the firmware. Returns whether that is a change which no guest may outlive:
         it would run on cores that belong to another VM by then."""
         demand = plan.demand if plan else None
-        changes_cores = self.plan is not None and bool(demand or find_pinning(tx, self.vm, row["node"]))
+        changes_cores = self.plan is not None and bool(demand or find_pinning(tx, self.vm, row.node))
         changes_firmware = (options.secure_boot, options.tpm) != (before.secure_boot, before.tpm)
         if (changes_cores or changes_firmware) and (tasks.has_guest(tx, self.vm) or tasks.kept_power(tx, row) == "on"):
             what = "dedicated cores" if changes_cores else "Secure Boot and the TPM"
-            detail = f"cannot change {what} of VM {row['name']}: it is not off"
-            raise Conflict("vm-running", detail, hint=f"shut it down first: girginosvm vm stop {row['name']}")
+            detail = f"cannot change {what} of VM {row.name}: it is not off"
+            raise Conflict("vm-running", detail, hint=f"shut it down first: girginosvm vm stop {row.name}")
         if changes_cores:
             rebook(tx, row, demand, memory_bytes)
         else:
-            require_capacity(tx, row, memory_bytes=memory_bytes - row["memory_bytes"], firmware="")
+            require_capacity(tx, row, memory_bytes=memory_bytes - row.memory_bytes, firmware="")
         if changes_firmware:
             _require_firmware_on_all_nodes(tx, row, options)
         return changes_cores or changes_firmware
 
-    def _set_processor(self, tx: Tx, row: Row) -> bool:
+    def _set_processor(self, tx: Tx, row: Vm) -> bool:
         """Store the CPU model and the machine type. Returns whether one of them has changed."""
         if self.cpu_model is None and self.machine_type is None:
             return False
-        before, node_ids = processors.get_settings(tx, self.vm), (row["node"], *replicas.replica_nodes(tx, self.vm))
+        before, node_ids = processors.get_settings(tx, self.vm), (row.node, *replicas.replica_nodes(tx, self.vm))
         settings = ProcessorSettings(
             cpu_model=processors.find_model(tx, self.cpu_model) if self.cpu_model else before.cpu_model,
             machine_type=processors.find_machine_type(tx, self.machine_type, node_ids)
@@ -208,9 +208,9 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         processors.store_settings(tx, self.vm, settings)
         return settings != before
 
-    def _set_labels(self, tx: Tx, row: Row) -> None:
-        if self.name not in (None, row["name"]):
-            check_name_free(tx, row["project"], self.name or "")
+    def _set_labels(self, tx: Tx, row: Vm) -> None:
+        if self.name not in (None, row.name):
+            check_name_free(tx, row.project, self.name or "")
             tx.execute("UPDATE replica_set SET name = ? WHERE vm = ?", (self.name, self.vm))
         tags = None if self.tags is None else msgspec.json.encode(self.tags).decode()
         tx.execute(
@@ -219,15 +219,15 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             (self.name, tags, self.notes, self.external_id, self.vm),
         )
 
-    def _options(self, tx: Tx, row: Row, plan: Plan | None) -> VmOptions:
+    def _options(self, tx: Tx, row: Vm, plan: Plan | None) -> VmOptions:
         options = get_options(tx, self.vm)
         iso = options.iso if self.iso is None else self.iso
         if self.iso:
             images.require_iso(tx, self.iso)
             replicas.require_local_disks(tx, row, "have an ISO image")
-            images.request_copy(tx, self.iso, row["node"])
+            images.request_copy(tx, self.iso, row.node)
         if self.boot == "iso" and not iso:
-            raise Conflict("iso-missing", f"VM {row['name']} has no ISO image to boot from", hint="add --iso IMAGE")
+            raise Conflict("iso-missing", f"VM {row.name} has no ISO image to boot from", hint="add --iso IMAGE")
         limits = {name: value for name in _LIMITS if (value := getattr(self, name)) is not None}
         return msgspec.structs.replace(
             options,
@@ -243,8 +243,8 @@ def _live_part(options: VmOptions) -> dict[str, Any]:
     return {"limits": options.limits, "iso": options.iso, "boots_iso": options.boots_iso}
 
 
-def _require_firmware_on_all_nodes(tx: Tx, row: Row, options: VmOptions) -> None:
+def _require_firmware_on_all_nodes(tx: Tx, row: Vm, options: VmOptions) -> None:
     if options.tpm:
         replicas.require_local_disks(tx, row, "have a TPM")
-    for node in (row["node"], *replicas.replica_nodes(tx, row["id"])):
+    for node in (row.node, *replicas.replica_nodes(tx, row.id)):
         require_firmware(tx, node, options)

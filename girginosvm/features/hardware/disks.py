@@ -14,6 +14,7 @@ from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -23,7 +24,7 @@ Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", un
 Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
 
 
-def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Row:
+def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Vm:
     """The row of a VM whose disks can be changed. ``what`` continues "the VM cannot"."""
     row = tasks.get_own_vm(tx, vm)
     replicas.require_local_disks(tx, row, what)
@@ -31,11 +32,11 @@ def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Row:
     return row
 
 
-def _get_disk(tx: Tx, row: Row, number: int) -> Row:
-    disk = tx.one("SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row["id"], number))
+def _get_disk(tx: Tx, row: Vm, number: int) -> Row:
+    disk = tx.one("SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row.id, number))
     if disk is None:
-        hint = f"girginosvm vm show {row['name']} lists its disks"
-        raise NotFound("disk-missing", f"VM {row['name']} has no disk {number}", hint=hint)
+        hint = f"girginosvm vm show {row.name} lists its disks"
+        raise NotFound("disk-missing", f"VM {row.name} has no disk {number}", hint=hint)
     return disk
 
 
@@ -46,14 +47,14 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
 
     number: int
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         size = format_size(_get_disk(tx, vm, self.number)["size_bytes"])
-        text = event_text("vm.disk-added", name=vm["name"], number=self.number, size=size)
-        tx.event("vm.disk-added", "vm", vm["id"], text)
+        text = event_text("vm.disk-added", name=vm.name, number=self.number, size=size)
+        tx.event("vm.disk-added", "vm", vm.id, text)
         return True
 
-    def cancel(self, tx: Tx, vm: Row) -> None:
-        tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm["id"], self.number))
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm.id, self.number))
 
 
 @action(
@@ -79,16 +80,16 @@ class AddDisk(Command, frozen=True, kw_only=True):
         disks = tx.all("SELECT n, pool FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
         number = min(set(range(MAX_DISKS + 1)) - {disk["n"] for disk in disks})
         if number == MAX_DISKS:
-            raise Conflict("too-many-devices", f"VM {row['name']} has {MAX_DISKS} disks, which is the limit")
+            raise Conflict("too-many-devices", f"VM {row.name} has {MAX_DISKS} disks, which is the limit")
         pool = storage.get_pool(tx, self.pool or disks[0]["pool"])
-        require_space(tx, row["node"], pool["id"], self.size_gb * GIB)
+        require_space(tx, row.node, pool["id"], self.size_gb * GIB)
         disk_format = default_format(pool["path"])
         tx.insert(
             "vm_disk",
             vm=self.vm,
             n=number,
             pool=pool["id"],
-            path=target_path(pool["path"], self.vm, number, row["generation"] + 1, disk_format),
+            path=target_path(pool["path"], self.vm, number, row.generation + 1, disk_format),
             format=disk_format,
             size_bytes=self.size_gb * GIB,
             image="",
@@ -106,14 +107,14 @@ class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
     number: int
     old_bytes: int
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         size = format_size(_get_disk(tx, vm, self.number)["size_bytes"])
-        text = event_text("vm.disk-enlarged", name=vm["name"], number=self.number, size=size)
-        tx.event("vm.disk-enlarged", "vm", vm["id"], text)
+        text = event_text("vm.disk-enlarged", name=vm.name, number=self.number, size=size)
+        tx.event("vm.disk-enlarged", "vm", vm.id, text)
         return False
 
-    def cancel(self, tx: Tx, vm: Row) -> None:
-        tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (self.old_bytes, vm["id"], self.number))
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (self.old_bytes, vm.id, self.number))
 
 
 @action(
@@ -141,9 +142,9 @@ class GrowDisk(Command, frozen=True, kw_only=True):
             detail = f"the disk has {format_size(disk['size_bytes'])} and cannot be made smaller"
             raise Invalid("disk-too-small", detail, errors=(FieldError("/size_gb", detail),))
         if lvm_names(disk["path"])[0]:
-            hint = f"add another disk: girginosvm vm disk add {row['name']} --size SIZE"
+            hint = f"add another disk: girginosvm vm disk add {row.name} --size SIZE"
             raise Conflict("disk-unsupported", "a disk on LVM cannot be enlarged", hint=hint)
-        require_space(tx, row["node"], disk["pool"], size_bytes - disk["size_bytes"])
+        require_space(tx, row.node, disk["pool"], size_bytes - disk["size_bytes"])
         tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (size_bytes, self.vm, self.number))
         return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk["size_bytes"]))
 
@@ -156,9 +157,9 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     number: int
     purge: bool
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         storage.release_disk(tx, vm, _get_disk(tx, vm, self.number), purge=self.purge)
-        tx.event("vm.disk-removed", "vm", vm["id"], event_text("vm.disk-removed", name=vm["name"], number=self.number))
+        tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
         return True
 
 
@@ -185,6 +186,6 @@ class DetachDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_changeable_vm(tx, self.vm)
         if _get_disk(tx, row, self.number)["n"] == 0:
-            hint = f"to replace it: girginosvm vm rebuild {row['name']}"
+            hint = f"to replace it: girginosvm vm rebuild {row.name}"
             raise Conflict("disk-unsupported", "the first disk of a VM cannot be removed", hint=hint)
         return tasks.start_task(tx, row, DetachDiskTask(number=self.number, purge=self.purge))

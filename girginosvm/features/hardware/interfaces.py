@@ -12,8 +12,8 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MAX_INTERFACES: Final = 8
@@ -31,12 +31,12 @@ class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
 
     mac: str
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
-        tx.event("vm.interface-added", "vm", vm["id"], event_text("vm.interface-added", name=vm["name"], mac=self.mac))
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        tx.event("vm.interface-added", "vm", vm.id, event_text("vm.interface-added", name=vm.name, mac=self.mac))
         return True
 
-    def cancel(self, tx: Tx, vm: Row) -> None:
-        _delete_interface(tx, vm["id"], self.mac)
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        _delete_interface(tx, vm.id, self.mac)
 
 
 @action(
@@ -64,16 +64,16 @@ class AddInterface(Command, frozen=True, kw_only=True):
         used = {nic["n"] for nic in tx.all("SELECT n FROM vm_nic WHERE vm = ? ORDER BY n", (self.vm,))}
         number = min(set(range(MAX_INTERFACES + 1)) - used)
         if number == MAX_INTERFACES:
-            raise Conflict("too-many-devices", f"VM {row['name']} has {MAX_INTERFACES} interfaces, which is the limit")
+            raise Conflict("too-many-devices", f"VM {row.name} has {MAX_INTERFACES} interfaces, which is the limit")
         unsuitable = networks.nodes_without(tx, [self.network])
-        for node in (row["node"], *replicas.replica_nodes(tx, self.vm)):
+        for node in (row.node, *replicas.replica_nodes(tx, self.vm)):
             if node in unsuitable:
                 name = networks.get_network(tx, self.network)["name"]
                 detail = f"node {nodes.node_name(tx, node)} does not have network {name}"
                 raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
         firewalls.require_chosen_policy(tx, row, self.network)
         addresses = {"address": self.address, "address6": self.address6}
-        nic = networks.lease(tx, self.network, vm=self.vm, nic=number, project=row["project"], **addresses)
+        nic = networks.lease(tx, self.network, vm=self.vm, nic=number, project=row.project, **addresses)
         tap = tap_name(self.vm, number)
         tx.insert("vm_nic", vm=self.vm, n=number, network=self.network, mac=nic.mac, address=nic.address, tap=tap)
         return tasks.start_task(tx, row, AttachInterfaceTask(mac=nic.mac))
@@ -86,10 +86,10 @@ class DetachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
 
     mac: str
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
-        _delete_interface(tx, vm["id"], self.mac)
-        text = event_text("vm.interface-removed", name=vm["name"], mac=self.mac)
-        tx.event("vm.interface-removed", "vm", vm["id"], text)
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        _delete_interface(tx, vm.id, self.mac)
+        text = event_text("vm.interface-removed", name=vm.name, mac=self.mac)
+        tx.event("vm.interface-removed", "vm", vm.id, text)
         return True
 
 
@@ -114,6 +114,6 @@ class RemoveInterface(Command, frozen=True, kw_only=True):
         row = tasks.get_own_vm(tx, self.vm)
         nic = tx.one("SELECT mac FROM vm_nic WHERE vm = ? AND n = ?", (self.vm, self.number))
         if nic is None:
-            hint = f"girginosvm vm show {row['name']} lists its interfaces"
-            raise NotFound("interface-missing", f"VM {row['name']} has no interface {self.number}", hint=hint)
+            hint = f"girginosvm vm show {row.name} lists its interfaces"
+            raise NotFound("interface-missing", f"VM {row.name} has no interface {self.number}", hint=hint)
         return tasks.start_task(tx, row, DetachInterfaceTask(mac=nic["mac"]))

@@ -9,16 +9,16 @@ from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.pinning.allocation import Demand
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm.capacity import require_capacity
-from girginosvm.state.sqlite import Row
+from girginosvm.features.vm.records import Vm
 from girginosvm.state.tx import Tx
 
 
-def rebook(tx: Tx, row: Row, demand: Demand | None, memory_bytes: int) -> None:
+def rebook(tx: Tx, row: Vm, demand: Demand | None, memory_bytes: int) -> None:
     """``row`` still has the old size. None: the VM shares the cores from now on."""
-    vm, node = row["id"], row["node"]
+    vm, node = row.id, row.node
     old = pinnings.find_pinning(tx, vm, node)
     new = pinnings.require_offer(tx, demand, vm, node) if demand else None
-    added_bytes = _ordinary_bytes(new, memory_bytes) - _ordinary_bytes(old, row["memory_bytes"])
+    added_bytes = _ordinary_bytes(new, memory_bytes) - _ordinary_bytes(old, row.memory_bytes)
     require_capacity(tx, row, memory_bytes=added_bytes, firmware="")
     pinnings.release(tx, vm)
     if demand and new:

@@ -40,10 +40,10 @@ class AnnounceVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
-        if row["power"] != "on":
-            raise Conflict("vm-off", f"cannot announce VM {row['name']}: it is not running")
+        if row.power != "on":
+            raise Conflict("vm-off", f"cannot announce VM {row.name}: it is not running")
         if tx.one("SELECT 1 FROM vm_nic WHERE vm = ? AND network <> ''", (self.vm,)) is None:
-            raise Conflict("address-unmanaged", f"cannot announce VM {row['name']}: it is in no network of girginosvm")
+            raise Conflict("address-unmanaged", f"cannot announce VM {row.name}: it is in no network of girginosvm")
         tx.execute("INSERT OR REPLACE INTO announcement VALUES (?, ?, 0)", (self.vm, tx.index))
         subject = operations.part_of(self.vm, "announcement")
         operation = operations.start(
@@ -51,11 +51,11 @@ class AnnounceVm(Command, frozen=True, kw_only=True):
             kind="address.announce",
             resource="address",
             subject_id=subject,
-            name=row["name"],
-            node=row["node"],
+            name=row.name,
+            node=row.node,
             generation=tx.index,
         )
-        return OperationStarted(self.vm, operation, row["node"], nodes.unreachable_name(tx, row["node"]))
+        return OperationStarted(self.vm, operation, row.node, nodes.unreachable_name(tx, row.node))
 
 
 @action(

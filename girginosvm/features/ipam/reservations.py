@@ -112,7 +112,7 @@ class ReserveAddress(Command, frozen=True, kw_only=True):
             detail = f"{self.address!r} is not an address of network {network['name']}"
             raise Invalid("address-outside", detail, errors=(FieldError("/address", detail),))
         for nic in networks.interfaces(tx, "network.id = ? AND ? IN (address, address6)", self.network, text):
-            raise Conflict("address-taken", f"{text} is already assigned to VM {get_vm(tx, nic['vm'])['name']}")
+            raise Conflict("address-taken", f"{text} is already assigned to VM {get_vm(tx, nic['vm']).name}")
         reserve(tx, network, text, note=self.note)
         return {"address": text, "state": "reserved"}
 

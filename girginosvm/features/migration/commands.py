@@ -66,11 +66,11 @@ class MigrateVm(Command, frozen=True, kw_only=True):
         require_not_migrating(tx, row)
         pool = get_pool(tx, self.pool)["name"]
         if replicas.uses_replicas(tx, self.vm):
-            detail = f"cannot move the disks of VM {row['name']}: they are replicated on two nodes"
-            raise Conflict("replica-exists", detail, hint=f"girginosvm ha unprepare {row['name']} ends that")
+            detail = f"cannot move the disks of VM {row.name}: they are replicated on two nodes"
+            raise Conflict("replica-exists", detail, hint=f"girginosvm ha unprepare {row.name} ends that")
         if not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND pool <> ? LIMIT 1", (self.vm, self.pool)):
-            raise Conflict("same-pool", f"the disks of VM {row['name']} are already in storage pool {pool}")
-        text = event_text("vm.disks-move-asked", name=row["name"], pool=pool)
+            raise Conflict("same-pool", f"the disks of VM {row.name} are already in storage pool {pool}")
+        text = event_text("vm.disks-move-asked", name=row.name, pool=pool)
         tx.event("vm.disks-move-asked", "vm", self.vm, text)
         return start_disk_copy(
             tx,
@@ -100,6 +100,6 @@ class CancelMigration(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_vm(tx, self.vm)
         if not tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ?", (self.vm,)):
-            raise NotFound("migration-missing", f"VM {row['name']} is not moving to another node")
-        tx.event("vm.migration-cancelled", "vm", self.vm, event_text("vm.migration-cancelled", name=row["name"]))
+            raise NotFound("migration-missing", f"VM {row.name} is not moving to another node")
+        tx.event("vm.migration-cancelled", "vm", self.vm, event_text("vm.migration-cancelled", name=row.name))
         return {"vm": self.vm}

@@ -10,9 +10,9 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.features.migration.start import has_target, start_migration
 from girginosvm.features.node import service as nodes
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 # Migrations from and to one node at a time. More of them share its network and disks, and each takes longer.
@@ -20,7 +20,7 @@ MAX_PARALLEL: Final = 2
 # If its last migration has failed, a VM is tried again after this time.
 RETRY_MS: Final = 10 * 60 * 1000
 
-Vm = Annotated[str, field("ID of the VM.", max_length=64)]
+VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE {{condition}} AND vm.power = 'on' AND vm.doomed = '' AND vm.adopted = 0 AND f.state = 'running'
@@ -47,7 +47,7 @@ def is_evacuated(db: Reader | Tx, node: str) -> bool:
 class MoveVmAway(Command, frozen=True, kw_only=True):
     """Sent by the node. The VM returns when the node's maintenance has ended."""
 
-    vm: Vm
+    vm: VmId
     node: Node
 
     def apply(self, tx: Tx) -> OperationStarted:
@@ -72,7 +72,7 @@ class MoveVmAway(Command, frozen=True, kw_only=True):
 class BringVmBack(Command, frozen=True, kw_only=True):
     """Sent by the node that the VM had left."""
 
-    vm: Vm
+    vm: VmId
     node: Node
 
     def apply(self, tx: Tx) -> OperationStarted:
@@ -89,16 +89,18 @@ def next_moves(reader: Reader, node: str) -> tuple[Command, ...]:
     running = reader.all("SELECT count(*) AS count FROM vm_migration WHERE ? IN (source, target)", (node,))[0]["count"]
     free = max(0, MAX_PARALLEL - int(running))
     if is_evacuated(reader, node):
-        rows = _first_to_move(reader, reader.all(_MOVABLE.format(condition="vm.node = ?"), (node,)), free)
-        return tuple(MoveVmAway(vm=row["id"], node=node) for row in rows)
+        rows = _first_to_move(reader, reader.load(Vm, _MOVABLE.format(condition="vm.node = ?"), (node,)), free)
+        return tuple(MoveVmAway(vm=row.id, node=node) for row in rows)
     if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
         return ()
     condition = "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?"
-    rows = _first_to_move(reader, reader.all(_MOVABLE.format(condition=condition), (node, node)), free, target=node)
-    return tuple(BringVmBack(vm=row["id"], node=node) for row in rows)
+    rows = _first_to_move(
+        reader, reader.load(Vm, _MOVABLE.format(condition=condition), (node, node)), free, target=node
+    )
+    return tuple(BringVmBack(vm=row.id, node=node) for row in rows)
 
 
-def _first_to_move(reader: Reader, rows: list[Row], count: int, *, target: str = "") -> list[Row]:
+def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:
     """The first ``count`` VMs. Those that no node can take come last, so that they do not hold up the others."""
     movable = list(islice((row for row in rows if has_target(reader, row, target=target)), count))
     return [*movable, *(row for row in rows if row not in movable)][:count]

@@ -17,9 +17,11 @@ from girginosvm.features.node.placement import explain, main_reason, summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.storage import service as storage
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.responses import PlacementReason
 from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
 
 _MAX_LISTED: Final = 1000
@@ -146,7 +148,7 @@ def _vm_here(planner: _Planner, row: Row, *, is_evacuated: bool) -> EvacuatedVm:
     reason = _power_obstacle(row)
     if reason is None and not is_evacuated:
         reason = _Reason(code="not-evacuated", detail="the node is not being evacuated")
-    reason = reason or planner.place(row)
+    reason = reason or planner.place(to_record(Vm, row))
     return _evacuated_vm(row, "stays" if reason else "waiting", reason)
 
 
@@ -155,7 +157,9 @@ def _vm_elsewhere(planner: _Planner, row: Row, node: str, *, returns: bool) -> E
     place = row["place"]
     if row["target"] == node:
         return _evacuated_vm(row, "arriving", _Reason(detail=f"from {place}"), other_node=place)
-    reason = _power_obstacle(row) or (planner.place(row, target=node) if returns and not row["target"] else None)
+    reason = _power_obstacle(row) or (
+        planner.place(to_record(Vm, row), target=node) if returns and not row["target"] else None
+    )
     return _evacuated_vm(
         row, "away", reason or _Reason(detail=f"on {place}, returns after the maintenance"), other_node=place
     )
@@ -194,7 +198,7 @@ class _Planner:
         self._disks: Counter[tuple[str, str]] = Counter()
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
-    def place(self, row: Row, *, target: str = "") -> _Reason | None:
+    def place(self, row: Vm, *, target: str = "") -> _Reason | None:
         """Reserve a node for a running VM. Returns why it cannot move, if that is so."""
         try:
             request = placement_request(self._reader, row, target=target or standby_of(self._reader, row))
@@ -209,22 +213,22 @@ class _Planner:
         result = nodes.preview_placement(self._reader, request, pools, self._members(row), self._memory)
         if not result.node:
             return _no_node(tuple(found for found in result.candidates if found.code != "elsewhere"))
-        if reason := address_conflict(self._reader, row["id"], result.node):
+        if reason := address_conflict(self._reader, row.id, result.node):
             return _Reason(code="address-taken", detail=reason)
-        if failure := _recent_failure(self._reader, row["id"]):
+        if failure := _recent_failure(self._reader, row.id):
             return failure
         self._memory[result.node] += request.memory_bytes
         self._disks[result.node, request.pool] += request.disk_bytes
-        if row["anti_affinity"]:
-            self._group_members[row["project"], row["anti_affinity"], result.node] += (row["name"],)
+        if row.anti_affinity:
+            self._group_members[row.project, row.anti_affinity, result.node] += (row.name,)
         return None
 
-    def _members(self, row: Row) -> dict[str, GroupMembers]:
-        members = group_members_by_node(self._reader, row["project"], row["anti_affinity"])
+    def _members(self, row: Vm) -> dict[str, GroupMembers]:
+        members = group_members_by_node(self._reader, row.project, row.anti_affinity)
         for (project, group, node), names in self._group_members.items():
-            if (project, group) == (row["project"], row["anti_affinity"]):
+            if (project, group) == (row.project, row.anti_affinity):
                 others = members.get(node, GroupMembers())
-                is_exclusive = others.is_exclusive or not row["anti_affinity_soft"]
+                is_exclusive = others.is_exclusive or not row.anti_affinity_soft
                 members[node] = GroupMembers((*others.names, *names), is_exclusive)
         return members
 

@@ -17,6 +17,7 @@ from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.service import (
     OperationStarted,
@@ -27,67 +28,64 @@ from girginosvm.features.vm.service import (
 )
 from girginosvm.features.vm.tasks import require_no_task
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
 def placement_request(
-    db: Reader | Tx, row: Row, *, target: str = "", pool: str = "", live: bool = True
+    db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "", live: bool = True
 ) -> PlacementRequest:
     """What the VM needs on another node. ``live``: its guest continues there, and does not only boot. Raises
     Conflict ``migration-unsupported``."""
-    disks = db.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (row["id"],))
-    if row["adopted"] or any(not disk["pool"] for disk in disks):
+    disks = db.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (row.id,))
+    if row.adopted or any(not disk["pool"] for disk in disks):
         raise Conflict(
             "migration-unsupported",
-            f"cannot migrate VM {row['name']}: it was adopted, and its disks are outside all storage pools",
+            f"cannot migrate VM {row.name}: it was adopted, and its disks are outside all storage pools",
         )
     if pool and default_format(storage.get_pool(db, pool)["path"]) != "qcow2":
         require_no_snapshots(db, row, "move to LVM")
-    if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row["id"],)):
-        detail = f"cannot move VM {row['name']}: it has new devices that need a restart"
-        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row['name']}")
+    if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
+        detail = f"cannot move VM {row.name}: it has new devices that need a restart"
+        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
     request = PlacementRequest(
-        memory_bytes=row["memory_bytes"],
+        memory_bytes=row.memory_bytes,
         disk_bytes=sum(disk["size_bytes"] for disk in disks) + snapshot_bytes(db, row),
         pool=pool or disks[0]["pool"],
-        firmware=row["firmware"],
+        firmware=row.firmware,
         node=target,
-        group=row["anti_affinity"],
-        required=not row["anti_affinity_soft"],
-        leaves=row["node"],
-        excluded=networks.nodes_without(
-            db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row["id"]))
-        ),
+        group=row.anti_affinity,
+        required=not row.anti_affinity_soft,
+        leaves=row.node,
+        excluded=networks.nodes_without(db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row.id))),
     )
-    request = with_requirements(db, request, get_options(db, row["id"]), pinnings.demand_of(db, row), row["id"])
+    request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = processors.guest_processor(db, row) if live else None
-    return with_processor(db, request, processors.get_settings(db, row["id"]), guest)
+    return with_processor(db, request, processors.get_settings(db, row.id), guest)
 
 
-def standby_of(db: Reader | Tx, row: Row) -> str:
+def standby_of(db: Reader | Tx, row: Vm) -> str:
     """The other node with a copy of the VM's disks, which is the only one that it can move to; empty without one."""
-    return next((node for node in replicas.replica_nodes(db, row["id"]) if node != row["node"]), "")
+    return next((node for node in replicas.replica_nodes(db, row.id) if node != row.node), "")
 
 
-def has_target(reader: Reader, row: Row, *, target: str = "") -> bool:
+def has_target(reader: Reader, row: Vm, *, target: str = "") -> bool:
     """Whether ``target``, or else any other node, could take the VM now."""
     try:
         request = placement_request(reader, row, target=target or standby_of(reader, row))
     except Conflict:
         return False
-    members = group_members_by_node(reader, row["project"], row["anti_affinity"])
+    members = group_members_by_node(reader, row.project, row.anti_affinity)
     pools = storage.pool_capacity(reader, request.pool).nodes
     return bool(nodes.preview_placement(reader, request, pools, members).node)
 
 
-def choose_node(tx: Tx, row: Row, *, target: str = "", pool: str = "", live: bool = True) -> PlacementResult:
+def choose_node(tx: Tx, row: Vm, *, target: str = "", pool: str = "", live: bool = True) -> PlacementResult:
     """Choose another node that can take the VM with its disks, and book its dedicated cores there. Raises the reason
     when there is none."""
     request = placement_request(tx, row, target=target, pool=pool, live=live)
-    members = group_members_by_node(tx, row["project"], row["anti_affinity"])
+    members = group_members_by_node(tx, row.project, row.anti_affinity)
     result = nodes.place(tx, request, storage.pool_capacity(tx, request.pool).nodes, members)
-    pinnings.book(tx, row["id"], result.node, pinnings.demand_of(tx, row))
+    pinnings.book(tx, row.id, result.node, pinnings.demand_of(tx, row))
     return result
 
 
@@ -98,18 +96,18 @@ def start_migration(
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
     _require_running(tx, row)
-    if target == row["node"]:
-        name = nodes.node_name(tx, row["node"])
-        raise Conflict("same-node", f"VM {row['name']} already runs on node {name}")
+    if target == row.node:
+        name = nodes.node_name(tx, row.node)
+        raise Conflict("same-node", f"VM {row.name} already runs on node {name}")
     is_replicated = replicas.uses_replicas(tx, vm)
     if is_replicated:
         target = _other_replica(tx, row, target=target, pool=pool)
     placement = choose_node(tx, row, target=target, pool=pool)
     target = placement.node
-    _require_no_leftover(tx, row, row["node"], target)
+    _require_no_leftover(tx, row, row.node, target)
     if reason := address_conflict(tx, vm, target):
-        raise Conflict("address-taken", f"cannot migrate VM {row['name']}: {reason}")
-    save_placement(tx, vm, row["node"], row["generation"] + 1, placement.candidates)
+        raise Conflict("address-taken", f"cannot migrate VM {row.name}: {reason}")
+    save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
     disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
     pool = pool or disks[0]["pool"]
     needs_images = default_format(storage.get_pool(tx, pool)["path"]) == "qcow2"  # elsewhere it gets full copies
@@ -126,37 +124,37 @@ def start_migration(
         pool=pool,
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
-        memory_bytes=row["memory_bytes"],
-        vcpu=row["vcpu"],
+        memory_bytes=row.memory_bytes,
+        vcpu=row.vcpu,
         disk_bytes=0 if is_replicated else sum(disk["size_bytes"] for disk in disks) + snapshot_bytes(tx, row),
     )
-    names = {"source": nodes.node_name(tx, row["node"]), "target": nodes.node_name(tx, target)}
+    names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
     step = message("step.target-prepares", node=names["target"]).stored_text
     operation = _start_operation(tx, row, "vm.migrate", step)
-    tx.event("vm.migration-asked", "vm", vm, event_text("vm.migration-asked", name=row["name"], **names))
+    tx.event("vm.migration-asked", "vm", vm, event_text("vm.migration-asked", name=row.name, **names))
     return OperationStarted(vm, operation, target)
 
 
 def start_disk_copy(
-    tx: Tx, row: Row, *, kind: str, pool: str, detect_zeroes: bool = False, bandwidth_mib_s: int = 0
+    tx: Tx, row: Vm, *, kind: str, pool: str, detect_zeroes: bool = False, bandwidth_mib_s: int = 0
 ) -> OperationStarted:
     """Let the VM's node copy its disks to other volumes there, and use those afterwards. ``kind`` is the operation's.
 
     The VM is running, or off. It can't be started or stopped meanwhile.
     """
     require_no_snapshots(tx, row, "be replicated" if kind == "vm.replicate" else "change its pool on the same node")
-    if kind == "vm.replicate" and get_options(tx, row["id"]).iso:
-        hint = f'girginosvm vm set {row["name"]} --iso ""'
-        raise Conflict("migration-unsupported", f"cannot replicate VM {row['name']}: it has an ISO image", hint=hint)
-    if row["power"] == "on":
+    if kind == "vm.replicate" and get_options(tx, row.id).iso:
+        hint = f'girginosvm vm set {row.name} --iso ""'
+        raise Conflict("migration-unsupported", f"cannot replicate VM {row.name}: it has an ISO image", hint=hint)
+    if row.power == "on":
         _require_running(tx, row)
-    _require_no_leftover(tx, row, row["node"])
+    _require_no_leftover(tx, row, row.node)
     disk_bytes = placement_request(tx, row).disk_bytes
-    require_space(tx, row["node"], pool, disk_bytes)
+    require_space(tx, row.node, pool, disk_bytes)
     _insert_migration(
         tx,
         row,
-        target=row["node"],
+        target=row.node,
         state="copying",
         pool=pool,
         detect_zeroes=int(detect_zeroes),
@@ -166,45 +164,45 @@ def start_disk_copy(
         disk_bytes=disk_bytes,
     )
     return OperationStarted(
-        row["id"], _start_operation(tx, row, kind, message("step.copying-disks").stored_text), row["node"]
+        row.id, _start_operation(tx, row, kind, message("step.copying-disks").stored_text), row.node
     )
 
 
-def _other_replica(tx: Tx, row: Row, *, target: str, pool: str) -> str:
+def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
     """The node to which a VM with replicated disks can move."""
-    others = [node for node in replicas.replica_nodes(tx, row["id"]) if node != row["node"]]
-    found = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row["id"], others[0])) if others else None
-    names = replicas.replica_names(tx, row["id"])
+    others = [node for node in replicas.replica_nodes(tx, row.id) if node != row.node]
+    found = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0])) if others else None
+    names = replicas.replica_names(tx, row.id)
     if pool or target not in ("", *others):
         raise Conflict(
             "replica-elsewhere",
-            f"cannot migrate VM {row['name']} there: its disks are replicated on {names}",
-            hint=f"end the replication first: girginosvm ha unprepare {row['name']}",
+            f"cannot migrate VM {row.name} there: its disks are replicated on {names}",
+            hint=f"end the replication first: girginosvm ha unprepare {row.name}",
         )
     if found is None or (found["disk"], found["connection"]) != ("up-to-date", "connected"):
         state = found["disk"] if found else "missing"
-        detail = f"cannot migrate VM {row['name']} now: the other copy of its disks is {state}"
+        detail = f"cannot migrate VM {row.name} now: the other copy of its disks is {state}"
         raise Unavailable(
             "replica-outdated", detail, hint="girginosvm drbd status shows the progress", retry_after_s=10
         )
     return others[0]
 
 
-def _require_no_leftover(tx: Tx, row: Row, *node_ids: str) -> None:
+def _require_no_leftover(tx: Tx, row: Vm, *node_ids: str) -> None:
     for node in node_ids:
-        if tx.one("SELECT 1 FROM vm_leftover WHERE node = ? AND vm = ?", (node, row["id"])):
-            detail = f"node {nodes.node_name(tx, node)} is still deleting what VM {row['name']} left there earlier"
+        if tx.one("SELECT 1 FROM vm_leftover WHERE node = ? AND vm = ?", (node, row.id)):
+            detail = f"node {nodes.node_name(tx, node)} is still deleting what VM {row.name} left there earlier"
             raise Unavailable("leftover-exists", detail, retry_after_s=5)
 
 
-def _insert_migration(tx: Tx, row: Row, **columns: str | int) -> None:
+def _insert_migration(tx: Tx, row: Vm, **columns: str | int) -> None:
     require_no_task(tx, row)
-    replicas.end_protection(tx, row["id"])
+    replicas.end_protection(tx, row.id)
     tx.insert(
         "vm_migration",
-        vm=row["id"],
+        vm=row.id,
         created_index=tx.index,
-        source=row["node"],
+        source=row.node,
         port=0,
         root="",
         cancelled=0,
@@ -213,16 +211,16 @@ def _insert_migration(tx: Tx, row: Row, **columns: str | int) -> None:
     )
 
 
-def _start_operation(tx: Tx, row: Row, kind: str, step: str) -> str:
+def _start_operation(tx: Tx, row: Vm, kind: str, step: str) -> str:
     """The VM reaches the next generation with its new node or disks, which ends the operation."""
     return operations.start(
         tx,
         kind=kind,
         resource="vm",
-        subject_id=row["id"],
-        name=row["name"],
-        node=row["node"],
-        generation=row["generation"] + 1,
+        subject_id=row.id,
+        name=row.name,
+        node=row.node,
+        generation=row.generation + 1,
         step=step,
     )
 
@@ -239,16 +237,16 @@ def address_conflict(db: Reader | Tx, vm: str, node: str) -> str:
     return f"VM {rows[0]['name']} on that node has the same address, {rows[0]['address']}" if rows else ""
 
 
-def _require_running(tx: Tx, row: Row) -> None:
-    found = tx.one("SELECT * FROM vm_found WHERE vm = ?", (row["id"],))
-    if row["power"] != "on" or found is None or found["state"] != "running":
+def _require_running(tx: Tx, row: Vm) -> None:
+    found = tx.one("SELECT * FROM vm_found WHERE vm = ?", (row.id,))
+    if row.power != "on" or found is None or found["state"] != "running":
         raise Conflict(
             "vm-off",
-            f"cannot migrate VM {row['name']}: it is not running",
-            hint=f"start it first: girginosvm vm start {row['name']}",
+            f"cannot migrate VM {row.name}: it is not running",
+            hint=f"start it first: girginosvm vm start {row.name}",
         )
-    if found["generation"] < row["generation"]:
-        detail = f"cannot migrate VM {row['name']} yet: its last request has not been carried out"
+    if found["generation"] < row.generation:
+        detail = f"cannot migrate VM {row.name} yet: its last request has not been carried out"
         raise Unavailable("vm-busy", detail, retry_after_s=2)
-    if node := nodes.unreachable_name(tx, row["node"]):
-        raise Conflict("node-unheard", f"cannot migrate VM {row['name']}: its node {node} is unreachable")
+    if node := nodes.unreachable_name(tx, row.node):
+        raise Conflict("node-unheard", f"cannot migrate VM {row.name}: its node {node} is unreachable")

@@ -12,6 +12,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import NodeCapabilities, capabilities_by_node, decode_capabilities
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.pinning.allocation import Booking, Demand, FreeResources, allocate, free_resources
+from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -40,10 +41,10 @@ def tunings_on(reader: Reader, node: str) -> dict[str, Tuning]:
     return {row["vm"]: Tuning(decode_pinning(row), options) for row in rows}
 
 
-def demand_of(db: Reader | Tx, vm: Row) -> Demand | None:
+def demand_of(db: Reader | Tx, vm: VmView) -> Demand | None:
     """What a VM needs on another node; None if it has no dedicated cores."""
-    pinning = find_pinning(db, vm["id"], vm["node"])
-    return Demand(vm["vcpu"], vm["memory_bytes"], pinning.layout) if pinning else None
+    pinning = find_pinning(db, vm.id, vm.node)
+    return Demand(vm.vcpu, vm.memory_bytes, pinning.layout) if pinning else None
 
 
 def free_by_node(db: Reader | Tx, *, without_vm: str = "") -> dict[str, tuple[NodeCapabilities, list[FreeResources]]]:

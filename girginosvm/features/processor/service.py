@@ -16,6 +16,7 @@ from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor, Hos
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.processor.compatibility import ProcessorSettings, lacks_to_continue, lacks_to_start
+from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -128,16 +129,16 @@ def record_observed(tx: Tx, vm: str, observed: GuestProcessor) -> None:
     )
 
 
-def guest_processor(db: Reader | Tx, vm: Row) -> GuestProcessor | None:
+def guest_processor(db: Reader | Tx, vm: VmView) -> GuestProcessor | None:
     """Return what the guest of a VM depends on, or would if it started now. None: nothing is known about it.
 
     A guest whose origin is not known is taken to have started on its present node."""
-    row = _row(db, vm["id"])
-    has_guest = db.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm["id"],))
+    row = _row(db, vm.id)
+    has_guest = db.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm.id,))
     guest = decode_guest(row["observed"]) if row and has_guest else None
     if guest is not None and guest.acceleration:
         return guest
-    settings, host = to_settings(row), host_processor(db, vm["node"])
+    settings, host = to_settings(row), host_processor(db, vm.node)
     guest = guest or GuestProcessor(model=settings.cpu_model or HOST_MODEL, machine_type=settings.machine_type)
     return guest.started_on(host) if host else None
 

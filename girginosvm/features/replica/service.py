@@ -7,8 +7,8 @@ from typing import Final
 from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
+from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 # The ports of the manual. Each replicated VM needs one on its nodes.
@@ -111,21 +111,21 @@ def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None
     remove_replicas(tx, vm)
 
 
-def require_no_replicas(tx: Tx, row: Row) -> None:
+def require_no_replicas(tx: Tx, row: VmView) -> None:
     """Raise an error when a VM has replicated disks, or still had them a moment ago."""
-    if replica_nodes(tx, row["id"]):
-        detail = f"the disks of VM {row['name']} are already replicated on {replica_names(tx, row['id'])}"
+    if replica_nodes(tx, row.id):
+        detail = f"the disks of VM {row.name} are already replicated on {replica_names(tx, row.id)}"
         raise Conflict("replica-exists", detail)
-    if left := tx.one("SELECT node FROM replica WHERE vm = ? ORDER BY node LIMIT 1", (row["id"],)):
-        detail = f"node {nodes.node_name(tx, left['node'])} is still deleting an earlier copy of VM {row['name']}"
+    if left := tx.one("SELECT node FROM replica WHERE vm = ? ORDER BY node LIMIT 1", (row.id,)):
+        detail = f"node {nodes.node_name(tx, left['node'])} is still deleting an earlier copy of VM {row.name}"
         raise Unavailable("replica-leftover", detail, retry_after_s=5)
 
 
-def require_local_disks(tx: Tx, row: Row, what: str) -> None:
+def require_local_disks(tx: Tx, row: VmView, what: str) -> None:
     """Raise Conflict ``replica-exists``. ``what`` continues "the VM cannot"."""
-    if replica_nodes(tx, row["id"]):
-        hint = f"end the replication for this: girginosvm ha unprepare {row['name']}"
-        raise Conflict("replica-exists", f"VM {row['name']} cannot {what} while its disks are replicated", hint=hint)
+    if replica_nodes(tx, row.id):
+        hint = f"end the replication for this: girginosvm ha unprepare {row.name}"
+        raise Conflict("replica-exists", f"VM {row.name} cannot {what} while its disks are replicated", hint=hint)
 
 
 def free_port(tx: Tx, first: str, second: str) -> int:

@@ -15,6 +15,7 @@ from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, plan_snapshot, 
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -57,17 +58,17 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
         row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
         if self.keep and self.what != "snapshot":
             raise _invalid("/keep", "--keep is for snapshots only")
-        if self.what == "snapshot" and (row["adopted"] or not supports_snapshots(tx, self.vm)):
-            raise Conflict("snapshot-unsupported", f"the disks of VM {row['name']} cannot have snapshots")
+        if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
+            raise Conflict("snapshot-unsupported", f"the disks of VM {row.name} cannot have snapshots")
         if len(service.schedules_of(tx, self.vm)) >= MAX_SCHEDULES:
-            raise _invalid("/vm", f"VM {row['name']} has {MAX_SCHEDULES} schedules, which is the limit")
+            raise _invalid("/vm", f"VM {row.name} has {MAX_SCHEDULES} schedules, which is the limit")
         keep = (self.keep or _DEFAULT_KEEP) if self.what == "snapshot" else 0
         schedule = service.ImportedSchedule(tx.new_id(), self.what, cron, keep)
         try:
             next_ms = service.insert_schedule(tx, self.vm, schedule)
         except ValueError as error:
             raise _invalid("/cron", f"cannot use the cron expression {cron!r}: {error}") from error
-        text = event_text("schedule.added", name=row["name"], what=self.what, cron=cron)
+        text = event_text("schedule.added", name=row.name, what=self.what, cron=cron)
         tx.event("schedule.added", "vm", self.vm, text)
         return {"schedule": schedule.id, "next_at": rfc3339(next_ms)}
 
@@ -93,7 +94,7 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
         if row is None:
             raise NotFound("schedule-missing", f"there is no schedule {self.schedule}")
         tx.execute("DELETE FROM schedule WHERE id = ?", (self.schedule,))
-        text = event_text("schedule.removed", name=get_vm(tx, row["vm"])["name"], what=row["what"], cron=row["cron"])
+        text = event_text("schedule.removed", name=get_vm(tx, row["vm"]).name, what=row["what"], cron=row["cron"])
         tx.event("schedule.removed", "vm", row["vm"], text)
         return {"schedule": self.schedule}
 
@@ -118,9 +119,9 @@ class RunSchedule(Command, frozen=True, kw_only=True):
         if row is None:
             return {"result": "not-due"}
         vm, cron, due_ms = get_vm(tx, row["vm"]), parse_cron(row["cron"]), row["next_ms"]
-        names, result, operation = {"name": vm["name"], "what": row["what"]}, "missed", ""
+        names, result, operation = {"name": vm.name, "what": row["what"]}, "missed", ""
         if due_ms < tx.log_time_ms - MAX_DELAY_MS:  # one event for all that were missed
-            tx.event("schedule.missed", "vm", vm["id"], event_text("schedule.missed", time=rfc3339(due_ms), **names))
+            tx.event("schedule.missed", "vm", vm.id, event_text("schedule.missed", time=rfc3339(due_ms), **names))
             next_ms = cron.next_after(tx.log_time_ms - MAX_DELAY_MS)
         else:
             next_ms = cron.next_after(tx.log_time_ms)
@@ -131,7 +132,7 @@ class RunSchedule(Command, frozen=True, kw_only=True):
                 if isinstance(problem, Unavailable) or problem.code in ("vm-migrating", "node-unheard"):
                     return {"result": "busy"}
                 result = "refused"
-                tx.event("schedule.failed", "vm", vm["id"], event_text("schedule.failed", why=problem.detail, **names))
+                tx.event("schedule.failed", "vm", vm.id, event_text("schedule.failed", why=problem.detail, **names))
         tx.execute(
             "UPDATE schedule SET next_ms = ?, last_ms = ?, result = ?, operation = ? WHERE id = ?",
             (next_ms, due_ms, result, operation, self.schedule),
@@ -139,14 +140,14 @@ class RunSchedule(Command, frozen=True, kw_only=True):
         return {"result": result}
 
 
-def _start(tx: Tx, schedule: Row, vm: Row) -> str:
+def _start(tx: Tx, schedule: Row, vm: Vm) -> str:
     """Returns the operation, or nothing if the VM is in that state already."""
     if schedule["what"] == "snapshot":
-        task = plan_snapshot(tx, tasks.get_own_vm(tx, vm["id"]))
+        task = plan_snapshot(tx, tasks.get_own_vm(tx, vm.id))
         task = msgspec.structs.replace(task, schedule=schedule["id"], keep=schedule["keep"])
         return tasks.start_task(tx, vm, task).operation
-    if vm["doomed"] or (tasks.kept_power(tx, vm) == "on") == (schedule["what"] == "start"):
+    if vm.deletion or (tasks.kept_power(tx, vm) == "on") == (schedule["what"] == "start"):
         return ""
     commands: dict[str, type[StartVm | StopVm | RebootVm]] = {"start": StartVm, "stop": StopVm, "reboot": RebootVm}
     with tx.as_version(2):
-        return commands[schedule["what"]](vm=vm["id"]).apply(tx).operation
+        return commands[schedule["what"]](vm=vm.id).apply(tx).operation

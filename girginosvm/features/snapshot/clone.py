@@ -21,10 +21,10 @@ from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.rows import check_name_free, insert_vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -36,12 +36,12 @@ class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
 
     source: str
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
-        tx.event("vm.cloned", "vm", vm["id"], event_text("vm.cloned", name=vm["name"], source=self.source))
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        tx.event("vm.cloned", "vm", vm.id, event_text("vm.cloned", name=vm.name, source=self.source))
         return True
 
-    def cancel(self, tx: Tx, vm: Row) -> None:
-        tx.execute("UPDATE vm SET doomed = 'purge', generation = generation + 1 WHERE id = ?", (vm["id"],))
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        tx.execute("UPDATE vm SET doomed = 'purge', generation = generation + 1 WHERE id = ?", (vm.id,))
 
 
 class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
@@ -54,11 +54,11 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
     snapshot: str
     is_temporary: bool
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         tasks.complete_task(tx, self.clone, {})
         return False
 
-    def fail(self, tx: Tx, vm: Row, code: str, problem: str) -> None:
+    def fail(self, tx: Tx, vm: Vm, code: str, problem: str) -> None:
         tasks.cancel_task(tx, self.clone, code, problem)
 
 
@@ -85,32 +85,32 @@ class CloneVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         source = tasks.get_own_vm(tx, self.vm)
-        check_name_free(tx, source["project"], self.name)
+        check_name_free(tx, source.project, self.name)
         is_temporary = not self.snapshot and supports_snapshots(tx, self.vm)
-        if not (self.snapshot or is_temporary) and (source["power"] == "on" or tasks.has_guest(tx, self.vm)):
-            detail = f"VM {source['name']} can only be cloned while it is off: its disks cannot have snapshots"
-            raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source['name']}")
+        if not (self.snapshot or is_temporary) and (source.power == "on" or tasks.has_guest(tx, self.vm)):
+            detail = f"VM {source.name} can only be cloned while it is off: its disks cannot have snapshots"
+            raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source.name}")
         snapshot = service.get_snapshot(tx, self.vm, self.snapshot)["id"] if self.snapshot else ""
         clone = tx.new_id()
         self._insert_clone(tx, source, clone)
         task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)
         tasks.start_task(tx, source, task)
-        return tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source["name"]))
+        return tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
 
-    def _insert_clone(self, tx: Tx, source: Row, clone: str) -> None:
+    def _insert_clone(self, tx: Tx, source: Vm, clone: str) -> None:
         disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
         pool = storage.pool_capacity(tx, disks[0]["pool"])
         request = PlacementRequest(
-            memory_bytes=source["memory_bytes"],
+            memory_bytes=source.memory_bytes,
             disk_bytes=sum(disk["size_bytes"] for disk in disks),
             pool=pool.name,
-            firmware=source["firmware"],
-            node=source["node"],
+            firmware=source.firmware,
+            node=source.node,
         )
         options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
         processor = processors.get_settings(tx, self.vm)
         request = with_processor(tx, with_requirements(tx, request, options, demand), processor)
-        save_placement(tx, clone, source["node"], 1, nodes.place(tx, request, pool.nodes, {}).candidates)
+        save_placement(tx, clone, source.node, 1, nodes.place(tx, request, pool.nodes, {}).candidates)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
         insert_vm(
             tx,
@@ -118,10 +118,10 @@ class CloneVm(Command, frozen=True, kw_only=True):
             name=self.name,
             generation=1,
             power="on" if self.start else "off",
-            ssh_keys=tuple(msgspec.json.decode(source["ssh_keys"])),
-            tags=tuple(msgspec.json.decode(source["tags"])),
+            ssh_keys=tuple(msgspec.json.decode(source.ssh_keys)),
+            tags=tuple(msgspec.json.decode(source.tags)),
             created_at_ms=tx.log_time_ms,
-            **{name: source[name] for name in copied},
+            **{name: getattr(source, name) for name in copied},
         )
         for number, disk in enumerate(disks):
             disk_format = default_format(pool.path)
@@ -129,11 +129,11 @@ class CloneVm(Command, frozen=True, kw_only=True):
             columns |= {"pool": disks[0]["pool"], "size_bytes": disk["size_bytes"], "image": "", "image_format": ""}
             tx.insert("vm_disk", vm=clone, n=number, full_copy=1, **columns)
         for number, nic in enumerate(tx.all("SELECT network FROM vm_nic WHERE vm = ? ORDER BY n", (self.vm,))):
-            lease = networks.lease(tx, nic["network"], vm=clone, nic=number, project=source["project"])
+            lease = networks.lease(tx, nic["network"], vm=clone, nic=number, project=source.project)
             tap = tap_name(clone, number)
             tx.insert("vm_nic", vm=clone, n=number, mac=lease.mac, address=lease.address, tap=tap, **nic)
         firewalls.copy_policy(tx, self.vm, clone)
         kept = VmOptions(limits=options.limits, plan=options.plan, secure_boot=options.secure_boot, tpm=options.tpm)
         store_options(tx, clone, kept)
         processors.store_settings(tx, clone, processor)
-        pinnings.book(tx, clone, source["node"], demand)
+        pinnings.book(tx, clone, source.node, demand)

@@ -19,6 +19,7 @@ from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -31,12 +32,12 @@ def supports_snapshots(tx: Tx, vm: str) -> bool:
     return not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND format <> 'qcow2' LIMIT 1", (vm,))
 
 
-def _hardware(tx: Tx, vm: Row) -> str:
+def _hardware(tx: Tx, vm: Vm) -> str:
     """What the guest in saved memory has. With other addresses, its filter would block it."""
-    nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm["id"],))
-    options = get_options(tx, vm["id"])
-    parts = (vm["vcpu"], vm["memory_bytes"], vm["firmware"], options.iso, options.instance)
-    pinning = find_pinning(tx, vm["id"], vm["node"])
+    nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm.id,))
+    options = get_options(tx, vm.id)
+    parts = (vm.vcpu, vm.memory_bytes, vm.firmware, options.iso, options.instance)
+    pinning = find_pinning(tx, vm.id, vm.node)
     rare = (
         options.secure_boot and "secure-boot",
         options.tpm and "tpm",
@@ -45,11 +46,11 @@ def _hardware(tx: Tx, vm: Row) -> str:
     return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
-def _require_processor(tx: Tx, vm: Row, snapshot: Row) -> None:
+def _require_processor(tx: Tx, vm: Vm, snapshot: Row) -> None:
     """Saved memory moves with its VM, also to a node on which the guest in it cannot continue."""
-    guest, host = processors.decode_guest(snapshot.get("processor", "")), processors.host_processor(tx, vm["node"])
+    guest, host = processors.decode_guest(snapshot.get("processor", "")), processors.host_processor(tx, vm.node)
     if guest and host and (reason := lacks_to_continue(host, guest)):
-        node = nodes.node_name(tx, vm["node"])
+        node = nodes.node_name(tx, vm.node)
         raise Conflict(
             "cpu-incompatible",
             f"the memory in snapshot {snapshot['name']} cannot be used here: node {node} {reason.text}",
@@ -57,8 +58,8 @@ def _require_processor(tx: Tx, vm: Row, snapshot: Row) -> None:
         )
 
 
-def _record(tx: Tx, kind: str, vm: Row, snapshot: str) -> None:
-    tx.event(kind, "vm", vm["id"], event_text(kind, name=vm["name"], snapshot=snapshot))
+def _record(tx: Tx, kind: str, vm: Vm, snapshot: str) -> None:
+    tx.event(kind, "vm", vm.id, event_text(kind, name=vm.name, snapshot=snapshot))
 
 
 class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
@@ -75,7 +76,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     schedule: str = ""
     keep: int = 0
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         snapshot = service.ImportedSnapshot(
             id=self.id,
             name=self.name,
@@ -87,36 +88,36 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             booked_bytes=int(result["allocated_bytes"]),
             at_ms=tx.log_time_ms,
         )
-        service.insert_snapshot(tx, vm["id"], vm["node"], snapshot)
+        service.insert_snapshot(tx, vm.id, vm.node, snapshot)
         if self.memory_path:
             service.set_saved_processor(tx, self.id, processors.guest_processor(tx, vm))
         _record(tx, "vm.snapshot-created", vm, self.name)
-        own = [row for row in service.snapshots_of(tx, vm["id"]) if self.keep and row["schedule"] == self.schedule]
+        own = [row for row in service.snapshots_of(tx, vm.id) if self.keep and row["schedule"] == self.schedule]
         if expired := own[: -self.keep]:
             tasks.start_task(tx, vm, DeleteSnapshotsTask.of(expired))
         return False
 
 
-def plan_snapshot(tx: Tx, vm: Row, *, name: str = "", note: str = "", memory: bool = False) -> CreateSnapshotTask:
+def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: bool = False) -> CreateSnapshotTask:
     """Check everything, and change nothing. Without a name, the snapshot is named after the time."""
-    disks = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm["id"],))
-    if not supports_snapshots(tx, vm["id"]) or len({disk["pool"] for disk in disks}) > 1:
-        detail = f"VM {vm['name']} cannot have snapshots: its disks must be unreplicated files in one storage pool"
+    disks = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm.id,))
+    if not supports_snapshots(tx, vm.id) or len({disk["pool"] for disk in disks}) > 1:
+        detail = f"VM {vm.name} cannot have snapshots: its disks must be unreplicated files in one storage pool"
         raise Conflict("snapshot-unsupported", detail)
     name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
-    existing = service.snapshots_of(tx, vm["id"])
+    existing = service.snapshots_of(tx, vm.id)
     if any(row["name"] == name for row in existing):
-        raise Conflict("snapshot-exists", f"VM {vm['name']} already has a snapshot named {name}")
+        raise Conflict("snapshot-exists", f"VM {vm.name} already has a snapshot named {name}")
     if len(existing) >= MAX_SNAPSHOTS:
-        raise Conflict("vm-has-snapshots", f"VM {vm['name']} has {MAX_SNAPSHOTS} snapshots, which is the limit")
-    if memory and not tasks.has_guest(tx, vm["id"]):
-        raise Conflict("vm-off", f"VM {vm['name']} has no memory to save: it is off", hint="leave out --memory")
-    if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm["id"],)):
-        detail = f"cannot save the memory of VM {vm['name']}: it has changes that need a restart"
-        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm['name']}")
-    available_bytes = require_space(tx, vm["node"], disks[0]["pool"], vm["memory_bytes"] if memory else 0)
+        raise Conflict("vm-has-snapshots", f"VM {vm.name} has {MAX_SNAPSHOTS} snapshots, which is the limit")
+    if memory and not tasks.has_guest(tx, vm.id):
+        raise Conflict("vm-off", f"VM {vm.name} has no memory to save: it is off", hint="leave out --memory")
+    if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm.id,)):
+        detail = f"cannot save the memory of VM {vm.name}: it has changes that need a restart"
+        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
+    available_bytes = require_space(tx, vm.node, disks[0]["pool"], vm.memory_bytes if memory else 0)
     snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0]["pool"])["path"]
-    memory_path = f"{directory}/{vm['id']}-{snapshot}.memory" if memory else ""
+    memory_path = f"{directory}/{vm.id}-{snapshot}.memory" if memory else ""
     return CreateSnapshotTask(
         id=snapshot, name=name, note=note, memory_path=memory_path, available_bytes=available_bytes
     )
@@ -164,13 +165,13 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     name: str
     memory_path: str
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         _record(tx, "vm.snapshot-reverted", vm, self.name)
         return True
 
-    def cancel(self, tx: Tx, vm: Row) -> None:
+    def cancel(self, tx: Tx, vm: Vm) -> None:
         """Some disks may have been reverted. Then the VM must not start by itself."""
-        tx.execute("UPDATE vm SET power = 'off', generation = generation + 1 WHERE id = ?", (vm["id"],))
+        tx.execute("UPDATE vm SET power = 'off', generation = generation + 1 WHERE id = ?", (vm.id,))
 
 
 @action(
@@ -197,7 +198,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
         memory_path = snapshot["memory_path"] if self.memory else ""
         if memory_path and snapshot["hardware"] != _hardware(tx, row):
-            detail = f"the memory in snapshot {snapshot['name']} does not fit: VM {row['name']} was changed since"
+            detail = f"the memory in snapshot {snapshot['name']} does not fit: VM {row.name} was changed since"
             raise Conflict("snapshot-unsupported", detail, hint="--no-memory reverts the disks, and boots from them")
         if memory_path:
             _require_processor(tx, row, snapshot)
@@ -219,9 +220,9 @@ class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
         """The task for these rows."""
         return cls(memory_paths={row["id"]: row["memory_path"] for row in snapshots})
 
-    def complete(self, tx: Tx, vm: Row, result: tasks.TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         for snapshot in self.memory_paths:
-            _record(tx, "vm.snapshot-deleted", vm, service.get_snapshot(tx, vm["id"], snapshot)["name"])
+            _record(tx, "vm.snapshot-deleted", vm, service.get_snapshot(tx, vm.id, snapshot)["name"])
             tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
         return False
 

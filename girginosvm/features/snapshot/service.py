@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 from girginosvm.features.processor import service as processors
+from girginosvm.features.vm.records import Vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -40,11 +41,11 @@ def get_snapshot(db: Reader | Tx, vm: str, name: str) -> Row:
     raise NotFound("snapshot-missing", f"the VM has no snapshot {name}", hint="girginosvm vm snapshot list VM")
 
 
-def require_no_snapshots(db: Reader | Tx, vm: Row, what: str) -> None:
+def require_no_snapshots(db: Reader | Tx, vm: Vm, what: str) -> None:
     """Raise Conflict ``vm-has-snapshots``. ``what`` continues "the VM cannot"."""
-    if snapshots_of(db, vm["id"]):
-        hint = f"delete each of them first: girginosvm vm snapshot rm {vm['name']} --name NAME"
-        raise Conflict("vm-has-snapshots", f"VM {vm['name']} cannot {what} while it has snapshots", hint=hint)
+    if snapshots_of(db, vm.id):
+        hint = f"delete each of them first: girginosvm vm snapshot rm {vm.name} --name NAME"
+        raise Conflict("vm-has-snapshots", f"VM {vm.name} cannot {what} while it has snapshots", hint=hint)
 
 
 def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> None:
@@ -65,10 +66,10 @@ def saved_processors(db: Reader | Tx, vm: str) -> dict[str, GuestProcessor]:
     return {row["id"]: guest for row in rows if (guest := processors.decode_guest(row.get("processor", "")))}
 
 
-def snapshot_bytes(db: Reader | Tx, vm: Row) -> int:
+def snapshot_bytes(db: Reader | Tx, vm: Vm) -> int:
     """The space that the snapshots of a VM need in another pool."""
-    rows = snapshots_of(db, vm["id"])
-    return sum(row["booked_bytes"] + (vm["memory_bytes"] if row["memory_path"] else 0) for row in rows)
+    rows = snapshots_of(db, vm.id)
+    return sum(row["booked_bytes"] + (vm.memory_bytes if row["memory_path"] else 0) for row in rows)
 
 
 def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str, str]) -> None:

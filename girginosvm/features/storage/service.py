@@ -5,6 +5,7 @@ import msgspec
 from girginosvm.core.errors import NotFound
 from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.features.node.placement_types import PoolSpace
+from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -57,11 +58,11 @@ def retain_disks(tx: Tx, vm: str, name: str, node: str, *, disks_never_created: 
             _retain_disk(tx, disk, name, node)
 
 
-def release_disk(tx: Tx, vm: Row, disk: Row, *, purge: bool) -> None:
+def release_disk(tx: Tx, vm: VmView, disk: Row, *, purge: bool) -> None:
     """Take a disk from a VM that no longer uses it. It is retained, or with ``purge`` deleted by its node."""
-    tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm["id"], disk["n"]))
-    _retain_disk(tx, disk, vm["name"], vm["node"])
-    tx.execute("UPDATE disk_kept SET deleting = ? WHERE path = ? AND node = ?", (int(purge), disk["path"], vm["node"]))
+    tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm.id, disk["n"]))
+    _retain_disk(tx, disk, vm.name, vm.node)
+    tx.execute("UPDATE disk_kept SET deleting = ? WHERE path = ? AND node = ?", (int(purge), disk["path"], vm.node))
 
 
 def _retain_disk(tx: Tx, disk: Row, name: str, node: str) -> None:

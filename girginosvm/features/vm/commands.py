@@ -293,33 +293,33 @@ class DestroyVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm)
         report = tx.one("SELECT state FROM vm_found WHERE vm = ?", (self.vm,))
-        if not self.force and (row["power"] == "on" or (report and report["state"] == "running")):
-            if node := nodes.unreachable_name(tx, row["node"]):
+        if not self.force and (row.power == "on" or (report and report["state"] == "running")):
+            if node := nodes.unreachable_name(tx, row.node):
                 state = report["state"] if report else "unknown"
                 raise Conflict(
                     "vm-running",
-                    f"cannot delete VM {row['name']}: its node {node} is unreachable, last known state: {state}",
+                    f"cannot delete VM {row.name}: its node {node} is unreachable, last known state: {state}",
                     hint=f"use --force to delete it when {node} is back; if that host is lost for good, remove the "
                     f"node with its VMs: girginosvm membership remove {node} --lost",
                 )
             raise Conflict(
                 "vm-running",
-                f"cannot delete VM {row['name']}: it is running",
-                hint=f"shut it down first (girginosvm vm stop {row['name']}), or use --force to power it off",
+                f"cannot delete VM {row.name}: it is running",
+                hint=f"shut it down first (girginosvm vm stop {row.name}), or use --force to power it off",
             )
         deletion = "purge" if self.purge else "keep"
-        if row["doomed"] == "purge" and not self.purge:
-            raise Conflict("vm-doomed", f"VM {row['name']} is already being deleted together with its disks")
+        if row.deletion == "purge" and not self.purge:
+            raise Conflict("vm-doomed", f"VM {row.name} is already being deleted together with its disks")
         unmanaged_disk = tx.one("SELECT path FROM vm_disk WHERE vm = ? AND pool = '' ORDER BY n LIMIT 1", (self.vm,))
         if self.purge and unmanaged_disk is not None:
             raise SafetyCheckFailed(
                 "disk-outside-pools",
-                f"cannot delete the disks of VM {row['name']}: it was adopted, and {unmanaged_disk['path']} is outside "
+                f"cannot delete the disks of VM {row.name}: it was adopted, and {unmanaged_disk['path']} is outside "
                 "all storage pools",
                 hint="delete the VM without --purge, then delete its disk files by hand",
             )
         result = request_change(
             tx, row, "vm.destroy", power="off", stop_mode="force", stop_by_ms=tx.log_time_ms, doomed=deletion
         )
-        tx.event("vm.destroying", "vm", self.vm, event_text(f"vm.destroying.{deletion}", name=row["name"]))
+        tx.event("vm.destroying", "vm", self.vm, event_text(f"vm.destroying.{deletion}", name=row.name))
         return result

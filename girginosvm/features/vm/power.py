@@ -31,7 +31,7 @@ class StartVm(Command, frozen=True, kw_only=True):
         result = request_change(tx, row, "vm.start", power="on", stop_mode="", stop_by_ms=0, doomed="")
         if result.waits_for:
             skip_reboots(tx, self.vm)
-        tx.event("vm.start-asked", "vm", self.vm, event_text("vm.start-asked", name=row["name"]))
+        tx.event("vm.start-asked", "vm", self.vm, event_text("vm.start-asked", name=row.name))
         return result
 
 
@@ -81,7 +81,7 @@ class StopVm(Command, frozen=True, kw_only=True):
         deadline_ms = tx.log_time_ms + after_s * 1000 if self.force else 0
         result = request_change(tx, row, "vm.stop", power="off", stop_mode=mode, stop_by_ms=deadline_ms, doomed="")
         code = "vm.stop-asked.cut" if mode == "force" else "vm.stop-asked.guest"
-        tx.event("vm.stop-asked", "vm", self.vm, event_text(code, name=row["name"]))
+        tx.event("vm.stop-asked", "vm", self.vm, event_text(code, name=row.name))
         return result
 
 
@@ -104,13 +104,13 @@ class RebootVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
-        if row["power"] != "on":
+        if row.power != "on":
             raise Conflict(
                 "vm-off",
-                f"cannot reboot VM {row['name']}: it is off",
-                hint=f"start it: girginosvm vm start {row['name']}",
+                f"cannot reboot VM {row.name}: it is off",
+                hint=f"start it: girginosvm vm start {row.name}",
             )
-        result = request_change(tx, row, "vm.reboot", reboots=row["reboots"] + 1, reboot_force=int(self.force))
+        result = request_change(tx, row, "vm.reboot", reboots=row.reboots + 1, reboot_force=int(self.force))
         code = "vm.reboot-asked.reset" if self.force else "vm.reboot-asked"
-        tx.event("vm.reboot-asked", "vm", self.vm, event_text(code, name=row["name"]))
+        tx.event("vm.reboot-asked", "vm", self.vm, event_text(code, name=row.name))
         return result

@@ -10,35 +10,35 @@ from girginosvm.features.node.placement import summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.orphans import VmLocation
+from girginosvm.features.vm.records import Vm, find_vm
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
-def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Row:
+def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Vm:
     """The row of a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
-    row = tx.one("SELECT * FROM vm WHERE id = ?", (vm,))
+    row = find_vm(tx, vm)
     if row is None:
         raise NotFound("vm-missing", f"there is no VM {vm}")
-    if row["doomed"] and not allow_deleting:
-        raise Conflict("vm-doomed", f"VM {row['name']} is being deleted")
+    if row.deletion and not allow_deleting:
+        raise Conflict("vm-doomed", f"VM {row.name} is being deleted")
     return row
 
 
-def get_kept_vm(tx: Tx, vm: str) -> Row:
+def get_kept_vm(tx: Tx, vm: str) -> Vm:
     """The row of a VM that a user wants to keep. Raises Conflict when it is being deleted, unless that request still
     waits for an unreachable node: then it can be taken back."""
     row = get_vm(tx, vm)
-    is_waiting = tx.version > 1 and row["doomed"] and _deletion_waits(tx, row)
+    is_waiting = tx.version > 1 and row.deletion and _deletion_waits(tx, row)
     return row if is_waiting else get_vm(tx, vm, allow_deleting=False)
 
 
-def _deletion_waits(tx: Tx, row: Row) -> bool:
+def _deletion_waits(tx: Tx, row: Vm) -> bool:
     """The node has been unreachable since before the first request, so it cannot have deleted anything."""
-    if not nodes.unreachable_name(tx, row["node"]):
+    if not nodes.unreachable_name(tx, row.node):
         return False
-    requested_ms = operations.first_request_ms(tx, row["id"], "vm.destroy")
-    return requested_ms is not None and nodes.unreachable_since_ms(tx, row["node"]) <= requested_ms
+    requested_ms = operations.first_request_ms(tx, row.id, "vm.destroy")
+    return requested_ms is not None and nodes.unreachable_since_ms(tx, row.node) <= requested_ms
 
 
 class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -51,37 +51,37 @@ class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     waits_for: str = ""
 
 
-def require_not_migrating(tx: Tx, row: Row) -> None:
+def require_not_migrating(tx: Tx, row: Vm) -> None:
     """Raise Conflict ``vm-migrating`` while a VM, or its disks, move."""
-    if tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row["id"],)):
+    if tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row.id,)):
         raise Conflict(
             "vm-migrating",
-            f"VM {row['name']} or its disks are being moved",
-            hint=f"wait until that is done, or cancel: girginosvm vm migrate-cancel {row['name']}",
+            f"VM {row.name} or its disks are being moved",
+            hint=f"wait until that is done, or cancel: girginosvm vm migrate-cancel {row.name}",
         )
 
 
-def request_change(tx: Tx, row: Row, kind: str, **columns: str | int) -> OperationStarted:
+def request_change(tx: Tx, row: Vm, kind: str, **columns: str | int) -> OperationStarted:
     """Change the desired state of a VM. The result names the node if it has to come back first."""
     if tx.version > 1:
         require_not_migrating(tx, row)
-    waits_for = nodes.unreachable_name(tx, row["node"]) if tx.version > 1 else ""
+    waits_for = nodes.unreachable_name(tx, row.node) if tx.version > 1 else ""
     step = message("step.node-away", node=waits_for).stored_text if waits_for else "accepted"
-    return OperationStarted(row["id"], set_desired(tx, row, kind, step=step, **columns), row["node"], waits_for)
+    return OperationStarted(row.id, set_desired(tx, row, kind, step=step, **columns), row.node, waits_for)
 
 
-def set_desired(tx: Tx, row: Row, kind: str, *, step: str = "accepted", **columns: str | int) -> str:
+def set_desired(tx: Tx, row: Vm, kind: str, *, step: str = "accepted", **columns: str | int) -> str:
     """Write the desired state as the VM's next generation. Returns the operation that waits for its node."""
-    generation = row["generation"] + 1
+    generation = row.generation + 1
     assignments = ", ".join(f"{name} = ?" for name in columns)
-    tx.execute(f"UPDATE vm SET {assignments}, generation = ? WHERE id = ?", (*columns.values(), generation, row["id"]))
+    tx.execute(f"UPDATE vm SET {assignments}, generation = ? WHERE id = ?", (*columns.values(), generation, row.id))
     return operations.start(
         tx,
         kind=kind,
         resource="vm",
-        subject_id=row["id"],
-        name=row["name"],
-        node=row["node"],
+        subject_id=row.id,
+        name=row.name,
+        node=row.node,
         generation=generation,
         step=step,
     )

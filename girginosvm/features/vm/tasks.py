@@ -16,6 +16,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -34,14 +35,14 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     def __init_subclass__(cls) -> None:
         _TYPES[cls.kind] = cls
 
-    def complete(self, tx: Tx, vm: Row, result: TaskResult) -> bool:
+    def complete(self, tx: Tx, vm: Vm, result: TaskResult) -> bool:
         """Record what its handler has done. Returns whether the VM has to be defined or started again."""
         return False
 
-    def cancel(self, tx: Tx, vm: Row) -> None:
+    def cancel(self, tx: Tx, vm: Vm) -> None:
         """Undo what was recorded when it began."""
 
-    def fail(self, tx: Tx, vm: Row, code: str, problem: str) -> None:
+    def fail(self, tx: Tx, vm: Vm, code: str, problem: str) -> None:
         """The same, for a task that passes the reason on."""
         self.cancel(tx, vm)
 
@@ -56,12 +57,12 @@ def decode_task(row: Row) -> Task:
     return msgspec.json.decode(row["task"], type=_TYPES[row["kind"]])
 
 
-def get_idle_vm(tx: Tx, vm: str) -> Row:
+def get_idle_vm(tx: Tx, vm: str) -> Vm:
     """The row of a VM whose node can change it now. Raises the reason otherwise."""
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
-    if node := nodes.unreachable_name(tx, row["node"]):
-        raise Conflict("node-unheard", f"cannot change VM {row['name']} now: its node {node} is unreachable")
+    if node := nodes.unreachable_name(tx, row.node):
+        raise Conflict("node-unheard", f"cannot change VM {row.name} now: its node {node} is unreachable")
     require_no_task(tx, row)
     if busy := tx.one(
         "SELECT kind FROM operation WHERE subject_id = ? AND state = 'running' ORDER BY id LIMIT 1", (vm,)
@@ -70,26 +71,26 @@ def get_idle_vm(tx: Tx, vm: str) -> Row:
     return row
 
 
-def require_no_task(tx: Tx, row: Row) -> None:
+def require_no_task(tx: Tx, row: Vm) -> None:
     """Raise Unavailable ``vm-busy``."""
-    if task := tx.one("SELECT kind FROM vm_task WHERE vm = ?", (row["id"],)):
+    if task := tx.one("SELECT kind FROM vm_task WHERE vm = ?", (row.id,)):
         raise _busy(row, task["kind"])
 
 
-def _busy(row: Row, kind: str) -> Unavailable:
-    detail = f"cannot change VM {row['name']} yet: {kind} has not ended"
+def _busy(row: Vm, kind: str) -> Unavailable:
+    detail = f"cannot change VM {row.name} yet: {kind} has not ended"
     return Unavailable("vm-busy", detail, hint="girginosvm operation list", retry_after_s=2)
 
 
-def get_own_vm(tx: Tx, vm: str) -> Row:
+def get_own_vm(tx: Tx, vm: str) -> Vm:
     """The same for a change of disks or devices, which must exist and be those that girginosvm has created."""
     row = get_idle_vm(tx, vm)
-    if row["adopted"]:
-        detail = f"VM {row['name']} was adopted: girginosvm does not change its disks and devices"
+    if row.adopted:
+        detail = f"VM {row.name} was adopted: girginosvm does not change its disks and devices"
         raise Conflict("vm-adopted", detail, hint="change it with virsh on its host")
     if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND generation > 0", (vm,)):
-        hint = f"girginosvm vm show {row['name']} says why"
-        raise Conflict("vm-busy", f"VM {row['name']} has not been created on its node yet", hint=hint)
+        hint = f"girginosvm vm show {row.name} says why"
+        raise Conflict("vm-busy", f"VM {row.name} has not been created on its node yet", hint=hint)
     return row
 
 
@@ -98,29 +99,29 @@ def has_guest(tx: Tx, vm: str) -> bool:
     return bool(tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm,)))
 
 
-def start_task(tx: Tx, row: Row, task: Task) -> OperationStarted:
+def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
     """``row`` is that of an idle VM."""
     operation = operations.start(
         tx,
         kind=task.kind,
         resource="vm",
-        subject_id=_subject(row["id"], tx.index),
-        name=row["name"],
-        node=row["node"],
+        subject_id=_subject(row.id, tx.index),
+        name=row.name,
+        node=row.node,
         generation=tx.index,
     )
     encoded = msgspec.json.encode(task).decode()
-    tx.insert("vm_task", vm=row["id"], created_index=tx.index, kind=task.kind, task=encoded, operation=operation)
-    return OperationStarted(row["id"], operation, row["node"])
+    tx.insert("vm_task", vm=row.id, created_index=tx.index, kind=task.kind, task=encoded, operation=operation)
+    return OperationStarted(row.id, operation, row.node)
 
 
-def kept_power(tx: Tx, row: Row) -> str:
+def kept_power(tx: Tx, row: Vm) -> str:
     """The desired power for a new generation that is no request to start: a guest that has shut down stays off."""
     has_shut_down = tx.one(
         "SELECT 1 FROM vm_found WHERE vm = ? AND generation = ? AND state = 'stopped' AND reason = 'shutdown'",
-        (row["id"], row["generation"]),
+        (row.id, row.generation),
     )
-    return "off" if has_shut_down else str(row["power"])
+    return "off" if has_shut_down else str(row.power)
 
 
 def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
@@ -129,7 +130,7 @@ def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
     if stored is None:
         return
     if decode_task(stored).complete(tx, row, result):
-        generation = row["generation"] + 1
+        generation = row.generation + 1
         tx.execute("UPDATE vm SET power = ?, generation = ? WHERE id = ?", (kept_power(tx, row), generation, vm))
         operations.change_subject(tx, stored["operation"], vm, generation)
     else:
@@ -143,7 +144,7 @@ def cancel_task(tx: Tx, vm: str, code: str, problem: str) -> None:
         return
     decode_task(stored).fail(tx, row, code, problem)
     operations.finish(tx, _subject(vm, stored["created_index"]), tx.index, code=code, problem=problem)
-    text = event_text("vm.task-failed", what=stored["kind"], name=row["name"], why=problem)
+    text = event_text("vm.task-failed", what=stored["kind"], name=row.name, why=problem)
     tx.event("vm.task-failed", "vm", vm, text)
 
 

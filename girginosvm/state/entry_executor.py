@@ -31,6 +31,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.state import feature_level, idempotency
 from girginosvm.state.event_chain import ChainHead, append_events
 from girginosvm.state.fingerprint import rows_digest
+from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.log_entry_decoder import CommandDecoder, unknown_fields
 from girginosvm.state.schema_changes import MigrateSchema, SchemaChanges, SchemaStep
 from girginosvm.state.sqlite import DETERMINISTIC_ERRORS, SqlAuthorizer, execute_control
@@ -65,12 +66,14 @@ class EntryExecutor:
         log: Logger,
         *,
         supported_level: int,
+        later_tables: LaterTables,
         node_tables: tuple[str, ...],
         node: str,
     ) -> None:
         self._db, self._authorizer, self._log = db, authorizer, log
         self._decoder, self._migrations = CommandDecoder(commands), migrations
         self._supported_level, self._node_tables, self._node = supported_level, node_tables, node
+        self._later_tables = later_tables
         self._level = 0  # the active one after the last executed command
         self._changed_tables: set[str] = set()
         self._has_feature_tables = False
@@ -206,6 +209,7 @@ class EntryExecutor:
             at_ms=entry.timestamp_ms,
             node=entry.node,
             level=self._level,
+            later_tables=self._later_tables,
             node_tables=self._node_tables,
             raise_level=self._raise_level,
             control=self._control_in_command,

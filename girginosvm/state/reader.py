@@ -21,6 +21,7 @@ from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unavailable
 from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_position, verify_from, verify_tail
 from girginosvm.state.fingerprint import rows_digest
+from girginosvm.state.later_tables import NO_LATER_TABLES, LaterTables
 from girginosvm.state.records import Database
 from girginosvm.state.sqlite import open_reader
 
@@ -50,10 +51,14 @@ _MAX_CACHED: Final = 32
 
 
 class Reader(Database):
-    """What a query reads from: one consistent state, the one after entry ``applied_index``."""
+    """What a query reads from: one consistent state, the one after entry ``applied_index``.
 
-    def __init__(self, db: apsw.Connection) -> None:
+    The queries of features need ``later_tables`` to run below the newest feature level.
+    """
+
+    def __init__(self, db: apsw.Connection, later_tables: LaterTables = NO_LATER_TABLES) -> None:
         self._db = db
+        self._later_tables = later_tables
         self._position: _Position | None = None
         self.viewpoint = Viewpoint()
         self.role = Role.ADMIN  # of the user: queries leave out what the role may not read
@@ -113,8 +118,9 @@ class Reader(Database):
 class ReaderPool:
     """Read-only connections, and the threads that use them."""
 
-    def __init__(self, path: Path, *, count: int = 4) -> None:
+    def __init__(self, path: Path, later_tables: LaterTables = NO_LATER_TABLES, *, count: int = 4) -> None:
         self._path = path
+        self._later_tables = later_tables
         self._idle_connections: queue.SimpleQueue[apsw.Connection] = queue.SimpleQueue()
         self._threads = ThreadPoolExecutor(count, thread_name_prefix="read")
         self._inline_connection: apsw.Connection | None = None
@@ -183,11 +189,10 @@ class ReaderPool:
         finally:
             self._idle_connections.put(db)
 
-    @staticmethod
-    def _run_in_transaction(db: apsw.Connection, fetch: Callable[[Reader], T]) -> T:
+    def _run_in_transaction(self, db: apsw.Connection, fetch: Callable[[Reader], T]) -> T:
         db.execute("BEGIN")
         try:
-            return fetch(Reader(db))
+            return fetch(Reader(db, self._later_tables))
         finally:
             # ROLLBACK may be interrupted as well, and the connection would be useless inside a transaction. SQLite
             # checks the deadline only once in so many steps, so the second one is not interrupted.

@@ -8,7 +8,8 @@ from typing import Any, TypeVar
 import apsw
 import msgspec
 
-from girginosvm.state.sqlite import Row, fetch_all
+from girginosvm.state.later_tables import LaterTables
+from girginosvm.state.sqlite import Row, rows_of
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -23,13 +24,18 @@ R = TypeVar("R", bound=Record)
 
 
 class Database:
-    """Reads rows. In a command, the ORDER BY of a query for several rows must end with a unique key."""
+    """Reads rows. In a command, the ORDER BY of a query for several rows must end with a unique key.
+
+    A table that a later feature level creates reads as empty.
+    """
 
     _db: apsw.Connection
+    _later_tables: LaterTables
 
     def all(self, sql: str, params: Iterable[Any] = ()) -> list[Row]:
         """Return all rows as dictionaries by column name."""
-        return fetch_all(self._db, sql, params)
+        cursor = self._later_tables.execute(self._db, sql, tuple(params))
+        return [] if cursor is None else rows_of(cursor)
 
     def one(self, sql: str, params: Iterable[Any] = ()) -> Row | None:
         """Return the first row as a dictionary, or None."""

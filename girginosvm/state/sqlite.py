@@ -189,7 +189,11 @@ def _use_stable_query_plans(db: apsw.Connection) -> None:
 
 def fetch_all(db: apsw.Connection, sql: str, params: Iterable[Any] = ()) -> list[Row]:
     """All rows as dictionaries by column name."""
-    cursor = db.execute(sql, tuple(params))
+    return rows_of(db.execute(sql, tuple(params)))
+
+
+def rows_of(cursor: apsw.Cursor) -> list[Row]:
+    """Return all rows of a running statement as dictionaries by column name."""
     try:
         names = [column[0] for column in cursor.get_description()]
     except apsw.ExecutionCompleteError:  # there are no rows

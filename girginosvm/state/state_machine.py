@@ -33,6 +33,7 @@ from girginosvm.state import feature_level
 from girginosvm.state.checkpoints import Checkpoints
 from girginosvm.state.command_check import CommandChecker
 from girginosvm.state.entry_executor import EntryExecutor
+from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.reader import Reader
 from girginosvm.state.schema_changes import MigrateSchema, SchemaChanges, SchemaStep
 from girginosvm.state.snapshot import applied_position, copy_to, open_snapshot, page_size, restore_from
@@ -74,6 +75,7 @@ class SqliteStateMachine:
         self._registry, self._node = registry, node
         self._lock = threading.Lock()
         self.supported_level = registry.level
+        self.later_tables = LaterTables(registry.features)
         self.reject_reason = CommandChecker(commands, self._migrations, self.supported_level).reject_reason
         self._db = open_writer(path)
         try:
@@ -88,6 +90,7 @@ class SqliteStateMachine:
                 self._migrations,
                 log,
                 supported_level=self.supported_level,
+                later_tables=self.later_tables,
                 node_tables=registry.node_tables,
                 node=node,
             )
@@ -209,7 +212,7 @@ class SqliteStateMachine:
                 f"the leader's snapshot is from a newer release: {error.detail}; upgrade this node"
             ) from error
         if self._migrations.any_applied(self._db) and self._registry.deletes_node(
-            Reader(self._db), Reader(source), self._node
+            Reader(self._db, self.later_tables), Reader(source, self.later_tables), self._node
         ):
             raise NodeRemoved("this node was removed from the cluster")
 

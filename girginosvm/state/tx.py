@@ -14,6 +14,7 @@ from girginosvm.core import ids
 from girginosvm.core.access import Actor
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Problem
+from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.records import Database
 from girginosvm.state.sqlite import fetch_all
 
@@ -49,11 +50,13 @@ class Tx(Database):
         at_ms: int,
         node: str,
         level: int,
+        later_tables: LaterTables,
         node_tables: tuple[str, ...] = (),
         raise_level: Callable[[int, Iterable[Any]], tuple[str, ...]],
         control: Callable[[str], None],
     ) -> None:
         self._db = db
+        self._later_tables = later_tables
         self._envelope = envelope
         self._id_count = 0
         self._raise_level = raise_level
@@ -110,9 +113,9 @@ class Tx(Database):
         return ids.derive_uuid(self._envelope.request_id, self._id_count)
 
     def execute(self, sql: str, params: Iterable[Any] = ()) -> int:
-        """Run a statement and return the number of changed rows."""
-        self._db.execute(sql, tuple(params))
-        return self._db.changes()
+        """Run a statement and return the number of changed rows. A table of a later level has no rows to change."""
+        cursor = self._later_tables.execute(self._db, sql, tuple(params))
+        return 0 if cursor is None else self._db.changes()
 
     def insert(self, table: str, **columns: Any) -> None:
         """Insert a row. Table and column names must come from the code."""

@@ -125,7 +125,7 @@ class Engine:
     @property
     def reader(self) -> Reader:
         """A reader for ``Query.fetch``."""
-        return Reader(self.reader_db)
+        return Reader(self.reader_db, self.machine.later_tables)
 
     def furnish(self, *, free_gb: int = 200) -> str:
         """Create a cluster with one node, a pool with free space and an image. Returns the image's id."""

@@ -44,6 +44,7 @@ from girginosvm.http.listener import HttpListener
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
 from girginosvm.raft.subscriptions import TablesChanged
+from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.reader import Reader, ReaderPool
 
 RESTART: Final = -1
@@ -72,7 +73,7 @@ class Agent:
         self._config = config
         self._log = log
         self._changes: asyncio.Queue[TablesChanged | None] = asyncio.Queue()
-        self._readers = ReaderPool(config.path("db", "state.db"))
+        self._readers = ReaderPool(config.path("db", "state.db"), LaterTables(REGISTRY.features))
         self._client = RaftClient(
             config.runtime_path("raft.sock"), release=__version__, on_change=self._changes.put_nowait, logger=log
         )

@@ -55,7 +55,7 @@ class UpgradeManager:
     ) -> None:
         self._raft, self._state_machine, self._member = raft, state_machine, member
         self._clock, self._random_source, self._log = clock, random_source, log
-        self._readers = ReaderPool(database, count=1)
+        self._readers = ReaderPool(database, state_machine.later_tables, count=1)
         self._leadership: tuple[int, int] | None = None  # the term in which this node leads, and the time it began
         self._migrated_term = 0  # the last term in which this node has migrated the tables as leader
         self._next_report_check_ms = 0

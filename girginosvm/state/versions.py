@@ -1,0 +1,53 @@
+"""Declares from which version of a command, or from which feature level, a function takes effect.
+
+Old log entries are applied again, and must give the same rows as before. With this declaration, a command can still be
+written as its newest version works.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import Any, ParamSpec, TypeVar, overload
+
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+@overload
+def since(*, version: int = 1, level: int = 1) -> Callable[[Callable[P, None]], Callable[P, None]]: ...
+@overload
+def since(
+    *, version: int = 1, level: int = 1, before: Callable[..., T]
+) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
+def since(*, version: int = 1, level: int = 1, before: Callable[..., Any] | None = None) -> Callable[..., Any]:
+    """Run the decorated function only from this version of the running command on, and from this feature level on.
+
+    Otherwise ``before`` runs with the same arguments: a function of the feature's ``legacy.py``. Without ``before``
+    nothing runs, which suits a refusal or a step that was added later.
+
+    The function gets the transaction or a reader as a positional argument. A reader has no command, and counts as the
+    newest version.
+    """
+
+    def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(function)
+        def choose(*arguments: Any, **keywords: Any) -> Any:
+            db = _find_database(function, arguments)
+            if (level == 1 or db.level >= level) and (isinstance(db, Reader) or db.version >= version):
+                return function(*arguments, **keywords)
+            return None if before is None else before(*arguments, **keywords)
+
+        return choose
+
+    return decorate
+
+
+def _find_database(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Tx | Reader:
+    for argument in arguments:
+        if isinstance(argument, Tx | Reader):
+            return argument
+    raise TypeError(f"{function.__qualname__} needs a transaction or a reader as a positional argument")

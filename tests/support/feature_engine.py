@@ -80,10 +80,10 @@ class Engine:
         self.log.append(entry)
         return self.machine.apply(entry)
 
-    def append(self, command: bytes) -> bytes:
+    def append(self, command: bytes, node: str = NODE) -> bytes:
         """Apply an encoded command. Returns the encoded outcome."""
         index = next(self._numbers)
-        entry = Entry(index, 1, START_MS + index + self.ahead_ms, NODE, (command,))
+        entry = Entry(index, 1, START_MS + index + self.ahead_ms, node, (command,))
         return self._apply(entry).outcomes[0]
 
     def run(

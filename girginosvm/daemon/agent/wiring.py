@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple, cast
 
@@ -103,7 +103,7 @@ def build_components(
         cluster=identity.cluster,
     )
     context = _build_context(base, identity, keyring, reporter, membership, peers)
-    _register_preflight_checks(executor, context, leader_contact)
+    register_preflight_checks(executor, context, leader_contact.is_isolated)
     auth = _build_auth(base, propose, hashing_limiter, leader_contact)
     bootstrap = ClusterBootstrap(
         base.config,
@@ -287,7 +287,10 @@ def _node_proposer(executor: Executor, node_actor: Actor) -> Propose:
     return propose
 
 
-def _register_preflight_checks(executor: Executor, context: NodeContext, leader_contact: LeaderContact) -> None:
+def register_preflight_checks(
+    executor: Executor, context: NodeContext, is_isolated: Callable[[], Awaitable[bool]]
+) -> None:
+    """Give the executor the checks that run before a command is proposed."""
     checks = executor.preflight_checks
     checks |= {kind: partial(check, context) for kind, check in REGISTRY.handlers(Command).items()}
     checks[PullImage] = lambda command, actor: preflight.resolve_image(command, actor, context)
@@ -299,7 +302,7 @@ def _register_preflight_checks(executor: Executor, context: NodeContext, leader_
     checks[SetPassword] = check_new_password(context.read)
     for node_command in (PromoteCenter, DemoteCenter, DrainMember, UndrainMember, SetLeaderPreference):
         checks[node_command] = preflight.default_to_this_node(context.node)
-    checks[RemoveMember] = preflight.require_node_down(context.read, leader_contact.is_isolated)
+    checks[RemoveMember] = preflight.require_node_down(context.read, is_isolated)
 
 
 class _WitnessHost:

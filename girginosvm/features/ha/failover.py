@@ -12,10 +12,9 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.ha.decision import Decision, FailoverFacts, decide
 from girginosvm.features.ha.facts import load_facts, load_vm, recent_failovers
 from girginosvm.features.ha.policy import Policy, change_vm, load_policy
-from girginosvm.features.migration.disks import LeftoverKind
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import LeftoverKind, Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, request_change
 from girginosvm.features.vm.tasks import cancel_task
 from girginosvm.state.reader import Reader

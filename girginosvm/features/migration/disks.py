@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from enum import IntEnum
-
 import msgspec
 
 from girginosvm.core.host.pool_paths import default_format, disk_path
@@ -13,15 +11,6 @@ from girginosvm.features.storage import service as storage
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
-
-
-class LeftoverKind(IntEnum):
-    """Why a node has something of a VM that it has to delete. Stored in ``vm_leftover.moved``."""
-
-    NOT_ARRIVED = 0  # the VM stayed on its node
-    MOVED = 1  # the VM is on another node; its disks are deleted when it runs there
-    TAKEN_OVER = 2  # the standby node has taken the VM over; a guest from before that is powered off
-    DISKS_REPLACED = 3  # the VM is here and uses other disks; these are deleted when it runs with them
 
 
 class LeftoverDisk(msgspec.Struct, frozen=True):

@@ -17,7 +17,7 @@ from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.channel_process import ChannelProcess
-from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks, new_memory_paths
+from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.migration.outcome import end_migration, host_shuts_down
 from girginosvm.features.migration.reports import (
     ReportLeftover,
@@ -34,6 +34,7 @@ from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.load_desired import arriving_vms, desired_generation
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
+from girginosvm.features.vm.records import LeftoverKind
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader

@@ -13,12 +13,13 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text, message
-from girginosvm.features.migration.disks import LeftoverDisk, LeftoverKind, NewDisk, new_disks, new_memory_paths
+from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.records import LeftoverKind
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 

@@ -16,12 +16,12 @@ from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.records import UnmanagedVm
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
 from girginosvm.features.vm.service import (
     OperationStarted,
     save_placement,
 )
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -57,61 +57,61 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         if tx.version > 1 and self.vm != self.vm.lower():  # some tools print UUIDs in capitals
             return msgspec.structs.replace(self, vm=self.vm.lower()).apply(tx)
         row = self._find_unmanaged(tx)
-        name = self.name or row["name"]
+        name = self.name or row.name
         try:
             msgspec.convert(name, Name)
         except msgspec.ValidationError as error:
             detail = f"{name!r} is not a valid VM name; choose another one with --name"
             raise Invalid("name-invalid", detail, errors=(FieldError("/name", detail),)) from error
         check_name_free(tx, self.project, name)
-        generation = max(1, row["generation"])  # a domain that this cluster has defined continues with its own
+        generation = max(1, row.generation)  # a domain that this cluster has defined continues with its own
         insert_vm(
             tx,
             self.vm,
             name=name,
             project=self.project,
-            node=row["node"],
+            node=row.node,
             generation=generation,
-            power="on" if row["state"] in ("running", "paused") else "off",
+            power="on" if row.state in ("running", "paused") else "off",
             adopted=1,
-            vcpu=row["vcpu"],
-            memory_bytes=row["memory_bytes"],
-            firmware=row["firmware"],
+            vcpu=row.vcpu,
+            memory_bytes=row.memory_bytes,
+            firmware=row.firmware,
             created_at_ms=tx.log_time_ms,
         )
         self._insert_devices(tx, row)
-        node = nodes.get_node(tx, row["node"])
-        reason = candidate_result(row["node"], node["name"], "", PlacementMessage("adopted"))
-        save_placement(tx, self.vm, row["node"], generation, (reason,))
-        tx.execute("DELETE FROM vm_foreign WHERE node = ? AND id = ?", (row["node"], self.vm))
+        node = nodes.get_node(tx, row.node)
+        reason = candidate_result(row.node, node["name"], "", PlacementMessage("adopted"))
+        save_placement(tx, self.vm, row.node, generation, (reason,))
+        tx.execute("DELETE FROM vm_foreign WHERE node = ? AND id = ?", (row.node, self.vm))
         operation = operations.start(
-            tx, kind="vm.adopt", resource="vm", subject_id=self.vm, name=name, node=row["node"], generation=generation
+            tx, kind="vm.adopt", resource="vm", subject_id=self.vm, name=name, node=row.node, generation=generation
         )
-        tx.event("vm.adopted", "vm", self.vm, event_text("vm.adopted", domain=row["name"], name=name))
-        return OperationStarted(self.vm, operation, row["node"])
+        tx.event("vm.adopted", "vm", self.vm, event_text("vm.adopted", domain=row.name, name=name))
+        return OperationStarted(self.vm, operation, row.node)
 
-    def _find_unmanaged(self, tx: Tx) -> Row:
+    def _find_unmanaged(self, tx: Tx) -> UnmanagedVm:
         """The domain to adopt. When two hosts have it they share its disks, or one has a copy. Adopting the wrong one
         would run the VM twice, so the user has to name the node."""
-        rows = tx.all("SELECT * FROM vm_foreign WHERE id = ? ORDER BY node", (self.vm,))
-        matches = [row for row in rows if self.node in ("", row["node"])]
+        rows = tx.load(UnmanagedVm, "SELECT * FROM vm_foreign WHERE id = ? ORDER BY node", (self.vm,))
+        matches = [row for row in rows if self.node in ("", row.node)]
         if not matches:
             raise NotFound(
                 "foreign-missing",
                 f"no node has an unmanaged VM with the UUID {self.vm}",
                 hint="girginosvm vm list --foreign shows all unmanaged VMs",
             )
-        managed = tx.one("SELECT name FROM vm WHERE id = ?", (self.vm,))
+        managed = tx.value("SELECT name FROM vm WHERE id = ?", (self.vm,))
         if managed is not None:
-            raise Conflict("vm-exists", f"VM {managed['name']} already has the ID {self.vm}")
+            raise Conflict("vm-exists", f"VM {managed} already has the ID {self.vm}")
         if len(matches) > 1:
-            names = ", ".join(nodes.get_node(tx, row["node"])["name"] for row in matches)
+            names = ", ".join(nodes.get_node(tx, row.node)["name"] for row in matches)
             detail = f"several nodes have a VM with the UUID {self.vm}: {names}; choose one with --node"
             raise Conflict("foreign-twice", detail)
         return matches[0]
 
-    def _insert_devices(self, tx: Tx, row: Row) -> None:
-        disks = msgspec.json.decode(row["disks"], type=tuple[DiskSpec, ...])
+    def _insert_devices(self, tx: Tx, row: UnmanagedVm) -> None:
+        disks = msgspec.json.decode(row.disks, type=tuple[DiskSpec, ...])
         for n, disk in enumerate(disk for disk in disks if disk.path and not disk.read_only):
             claim_disk(
                 tx,
@@ -125,10 +125,10 @@ class AdoptVm(Command, frozen=True, kw_only=True):
                 image_format="",
                 full_copy=1,
             )
-        for n, nic in enumerate(msgspec.json.decode(row["nics"], type=tuple[ObservedNic, ...])):
-            taken = tx.one("SELECT name FROM vm_nic JOIN vm ON vm.id = vm_nic.vm WHERE mac = ?", (nic.mac,))
+        for n, nic in enumerate(msgspec.json.decode(row.nics, type=tuple[ObservedNic, ...])):
+            taken = tx.value("SELECT name FROM vm_nic JOIN vm ON vm.id = vm_nic.vm WHERE mac = ?", (nic.mac,))
             if taken is not None:
-                raise Conflict("mac-taken", f"VM {taken['name']} already has the MAC address {nic.mac}")
+                raise Conflict("mac-taken", f"VM {taken} already has the MAC address {nic.mac}")
             network, address = self._allocate_address(tx, row, n, nic)
             tx.insert(
                 "vm_nic",
@@ -141,13 +141,13 @@ class AdoptVm(Command, frozen=True, kw_only=True):
                 bridge=nic.bridge,
             )
 
-    def _allocate_address(self, tx: Tx, row: Row, n: int, nic: ObservedNic) -> tuple[str, str]:
+    def _allocate_address(self, tx: Tx, row: UnmanagedVm, n: int, nic: ObservedNic) -> tuple[str, str]:
         """Network and address of an interface that girginosvm created earlier. It needs both for its anti-spoofing
         filter; other interfaces have none."""
-        if not row["generation"] or nic.tap != tap_name(self.vm, n):
+        if not row.generation or nic.tap != tap_name(self.vm, n):
             return "", ""
         lease = networks.restore_lease(
-            tx, nic.bridge, vm=self.vm, node=row["node"], nic=n, mac=nic.mac, addresses=nic.addresses
+            tx, nic.bridge, vm=self.vm, node=row.node, nic=n, mac=nic.mac, addresses=nic.addresses
         )
         if n == 0:
             firewalls.apply_preset_to_new_vm(tx, self.vm, "auto", lease.network)

@@ -13,7 +13,7 @@ from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.options import VmOptions
-from girginosvm.state.sqlite import Row
+from girginosvm.features.vm.records import StoredTask
 
 # Older requests to shut down or reboot are not carried out. Long enough for a host to boot or for a switch to be
 # replaced, and short enough that the user still expects the effect.
@@ -85,7 +85,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     reports_processor: bool = False  # true from feature level 3 on, unless it was adopted
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
     is_changeable: bool = True  # false at feature level 1
-    task: Row | None = None  # of ``vm_task``
+    task: StoredTask | None = None
     memory_files: tuple[str, ...] = ()  # of its snapshots
     requested_ms: int = 0  # log time of the request for this generation; 0: it does not expire
     # The node's last report, since it reports differences only.

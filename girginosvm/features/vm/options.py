@@ -24,16 +24,16 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def decode_options(text: str | None) -> VmOptions:
-    """The options in a column."""
+    """Return the options that are stored as ``text``, or the defaults if there is none."""
     return msgspec.json.decode(text, type=VmOptions) if text else VmOptions()
 
 
 def get_options(db: Reader | Tx, vm: str) -> VmOptions:
-    """The options of a VM."""
+    """Return the options of a VM."""
     row = db.one("SELECT options FROM vm_option WHERE vm = ?", (vm,)) if db.level > 1 else None
     return decode_options(row["options"] if row else None)
 
 
 def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
-    """Replace them."""
+    """Replace the options of a VM."""
     tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))

@@ -18,11 +18,14 @@ from girginosvm.features.operation.service import part_of
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.vm import records
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
+from girginosvm.features.vm.service import get_vm
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record, to_record
 
 # The public state of a VM, from its desired and its reported state. While its node is unresponsive (the parameter has
 # these nodes) it is the last reported state, because newer requests have not reached the node.
@@ -92,6 +95,55 @@ INDEXED: Final = frozenset({"name"})
 SEVERAL: Final = frozenset({"addresses", "macs", "network", "tags"})
 
 
+class _ListedVm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed", "observed_state": "found_state"}):
+    """A row of ``_MANAGED`` or ``_UNMANAGED``. Addresses, networks and tags are separated by blanks."""
+
+    id: str
+    name: str
+    project: str
+    state: str
+    reason: str
+    desired: str
+    node: str
+    node_name: str | None
+    vcpu: int
+    memory_bytes: int
+    disk_bytes: int
+    addresses: str
+    macs: str
+    network: str
+    tags: str
+    external_id: str
+    image: str
+    firmware: str
+    plan: str
+    acceleration: str
+    agent: bool
+    observed_state: str | None
+    deletion: str
+    stop_mode: str
+    stop_by_ms: int
+    reboot_force: bool
+    reboots: bool  # a requested reboot has not happened yet
+    asked_at_ms: int | None
+    due: bool  # the node has not reached the newest generation yet
+    ours: bool
+    generation: int
+    problem_code: str
+    problem: str
+    created_at_ms: int | None
+
+
+class _NamedDisk(records.Disk, frozen=True, kw_only=True):
+    pool_name: str | None
+    image_name: str | None
+
+
+class _NamedNic(records.Nic, frozen=True, kw_only=True):
+    network_name: str | None
+    on_bridge: str
+
+
 class _Overlay(msgspec.Struct, frozen=True):
     """What changes the view of VMs beyond their own rows: nodes whose data is old, and errors of VMs that run on a
     second node, by VM id."""
@@ -129,70 +181,66 @@ def _json_list(texts: frozenset[str]) -> str:
     return msgspec.json.encode(sorted(texts)).decode()
 
 
-def _vm_fields(row: dict[str, Any], overlay: _Overlay) -> dict[str, Any]:
+def _vm_fields(row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
     """The fields of a ``Vm`` from a row of ``_MANAGED`` or ``_UNMANAGED``."""
     return {
-        "id": row["id"],
-        "name": row["name"],
-        "project": row["project"],
-        "state": row["state"],
-        "state_reason": row["reason"],
-        "desired": row["desired"],
+        "id": row.id,
+        "name": row.name,
+        "project": row.project,
+        "state": row.state,
+        "state_reason": row.reason,
+        "desired": row.desired,
         "pending": _pending(row, overlay),
-        "heard": row["node"] not in overlay.stale_nodes,
-        "node": row["node_name"] or row["node"],
-        "vcpu": row["vcpu"],
-        "memory_mb": row["memory_bytes"] // MIB,
-        "disk_gb": row["disk_bytes"] // GIB,
-        "addresses": row["addresses"].split(),
-        "macs": row["macs"].split(),
-        "network": row["network"].partition(" ")[0],
-        "tags": row["tags"].split(),
-        "external_id": row["external_id"],
-        "image": row["image"],
-        "firmware": row["firmware"],
-        "plan": row["plan"],
-        "acceleration": row["acceleration"],
-        "agent": bool(row["agent"]),
-        "ours": bool(row["ours"]),
-        "generation": row["generation"],
-        "problem": overlay.duplicates.get(row["id"])
-        or (ErrorInfo(row["problem_code"], row["problem"]) if row["problem_code"] else None),
-        "created_at": rfc3339(row["created_at_ms"]) if row["created_at_ms"] is not None else None,
+        "heard": row.node not in overlay.stale_nodes,
+        "node": row.node_name or row.node,
+        "vcpu": row.vcpu,
+        "memory_mb": row.memory_bytes // MIB,
+        "disk_gb": row.disk_bytes // GIB,
+        "addresses": row.addresses.split(),
+        "macs": row.macs.split(),
+        "network": row.network.partition(" ")[0],
+        "tags": row.tags.split(),
+        "external_id": row.external_id,
+        "image": row.image,
+        "firmware": row.firmware,
+        "plan": row.plan,
+        "acceleration": row.acceleration,
+        "agent": row.agent,
+        "ours": row.ours,
+        "generation": row.generation,
+        "problem": overlay.duplicates.get(row.id)
+        or (ErrorInfo(row.problem_code, row.problem) if row.problem_code else None),
+        "created_at": rfc3339(row.created_at_ms) if row.created_at_ms is not None else None,
     }
 
 
-def _pending(row: dict[str, Any], overlay: _Overlay) -> Pending | None:
+def _pending(row: _ListedVm, overlay: _Overlay) -> Pending | None:
     """The request that the VM's node has not carried out yet."""
-    request = _request(row) if row["due"] else None
+    request = _request(row) if row.due else None
     if request is None:
         return None
-    since_ms, is_waiting = row["asked_at_ms"], row["node"] in overlay.stale_nodes
-    can_expire = (
-        is_waiting
-        and since_ms is not None
-        and (request in ("reboot", "reset") or (request == "shutdown" and not row["stop_by_ms"]))
-    )
+    since_ms, is_waiting = row.asked_at_ms, row.node in overlay.stale_nodes
+    can_expire = is_waiting and (request in ("reboot", "reset") or (request == "shutdown" and not row.stop_by_ms))
     return Pending(
         request=request,
         since=rfc3339(since_ms) if since_ms is not None else None,
-        waits_for=(row["node_name"] or row["node"]) if is_waiting else "",
-        expires_at=rfc3339(since_ms + REQUEST_TIMEOUT_MS) if can_expire else None,
+        waits_for=(row.node_name or row.node) if is_waiting else "",
+        expires_at=rfc3339(since_ms + REQUEST_TIMEOUT_MS) if can_expire and since_ms is not None else None,
     )
 
 
-def _request(row: dict[str, Any]) -> Any:
+def _request(row: _ListedVm) -> Any:
     """The kind of the pending request. None when the guest is in the desired state already."""
-    has_guest = row["found_state"] in ("running", "paused")
-    if row["doomed"]:
+    has_guest = row.observed_state in ("running", "paused")
+    if row.deletion:
         return "destroy"
-    if row["found_state"] is None:
+    if row.observed_state is None:
         return "create"
-    if row["desired"] == "off":
-        return ("power-off" if row["stop_mode"] == "force" else "shutdown") if has_guest else None
-    if not has_guest or row["found_state"] == "paused":
+    if row.desired == "off":
+        return ("power-off" if row.stop_mode == "force" else "shutdown") if has_guest else None
+    if not has_guest or row.observed_state == "paused":
         return "start"
-    return ("reset" if row["reboot_force"] else "reboot") if row["reboots"] else None
+    return ("reset" if row.reboot_force else "reboot") if row.reboots else None
 
 
 def find_id(reader: Reader, text: str) -> str | None:
@@ -216,10 +264,7 @@ def find_id(reader: Reader, text: str) -> str | None:
 
 def node_id_of(reader: Reader, vm: str) -> str:
     """The id of a VM's node. Raises NotFound ``vm-missing``."""
-    row = reader.one("SELECT node FROM vm WHERE id = ?", (vm,))
-    if row is None:
-        raise NotFound("vm-missing", f"there is no VM {vm}")
-    return str(row["node"])
+    return get_vm(reader, vm).node
 
 
 @action("GET /v1/vms", cli="vm list", permission="vm.read", summary="List VMs", response=Vms)
@@ -241,7 +286,7 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
             numbered_fields=frozenset({"addresses"}),
             sql_params=(_json_list(overlay.stale_nodes),),
         )
-        return Vms([Vm(**_vm_fields(row, overlay)) for row in rows], cursor, reader.applied_index)
+        return Vms([Vm(**_vm_fields(to_record(_ListedVm, row), overlay)) for row in rows], cursor, reader.applied_index)
 
 
 @action("GET /v1/vms/{vm}", cli="vm show", permission="vm.read", summary="Show a VM", response=VmDetail)
@@ -260,10 +305,12 @@ class ShowVm(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> VmDetail:
         overlay = _overlay(reader)
-        row = reader.one(f"SELECT * FROM ({_managed(reader)}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm))
+        row = reader.load_one(
+            _ListedVm, f"SELECT * FROM ({_managed(reader)}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm)
+        )
         if row is None:
             raise NotFound("vm-missing", f"there is no VM {self.vm}")
-        details = reader.one("SELECT * FROM vm WHERE id = ?", (self.vm,)) or {}
+        details = get_vm(reader, self.vm)
         options, processor = get_options(reader, self.vm), processors.get_settings(reader, self.vm)
         return VmDetail(
             **_vm_fields(row, overlay),
@@ -276,20 +323,21 @@ class ShowVm(Query, frozen=True, kw_only=True):
             tpm=options.tpm,
             cpu_model=processor.cpu_model,
             machine_type=processor.machine_type,
-            pinning=find_pinning(reader, self.vm, row["node"]),
-            adopted=bool(details["adopted"]),
+            pinning=find_pinning(reader, self.vm, row.node),
+            adopted=details.adopted,
             restart_needed=reader.level > 1 and bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),
-            ssh_keys=msgspec.json.decode(details["ssh_keys"]),
-            notes=details["notes"],
-            anti_affinity=details["anti_affinity"],
-            anti_affinity_soft=bool(details["anti_affinity_soft"]),
+            ssh_keys=msgspec.json.decode(details.ssh_keys),
+            notes=details.notes,
+            anti_affinity=details.anti_affinity,
+            anti_affinity_soft=details.anti_affinity_soft,
             placement=_placement(reader, self.vm),
             operations=_operations(reader, self.vm),
         )
 
 
 def _disks(reader: Reader, vm: str) -> list[Disk]:
-    rows = reader.all(
+    rows = reader.load(
+        _NamedDisk,
         "SELECT vm_disk.*, pool.name AS pool_name, image.name AS image_name FROM vm_disk "
         "LEFT JOIN pool ON pool.id = vm_disk.pool LEFT JOIN image ON image.id = vm_disk.image "
         "WHERE vm = ? ORDER BY n",
@@ -297,20 +345,21 @@ def _disks(reader: Reader, vm: str) -> list[Disk]:
     )
     return [
         Disk(
-            row["n"],
-            row["path"],
-            row["pool_name"] or "",
-            row["size_bytes"] // GIB,
-            row["format"],
-            row["image_name"] or "",
-            bool(row["full_copy"]),
+            row.n,
+            row.path,
+            row.pool_name or "",
+            row.size_bytes // GIB,
+            row.format,
+            row.image_name or "",
+            row.full_copy,
         )
         for row in rows
     ]
 
 
 def _nics(reader: Reader, vm: str) -> list[Nic]:
-    rows = reader.all(
+    rows = reader.load(
+        _NamedNic,
         "SELECT vm_nic.*, network.name AS network_name, ifnull(network.bridge, vm_nic.bridge) AS on_bridge "
         "FROM vm_nic LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
         (vm,),
@@ -318,13 +367,13 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
     ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", vm)}
     return [
         Nic(
-            row["n"],
-            row["mac"],
-            row["network_name"] or "",
-            row["on_bridge"],
-            row["address"],
-            row["tap"],
-            ipv6.get(row["mac"], ""),
+            row.n,
+            row.mac,
+            row.network_name or "",
+            row.on_bridge,
+            row.address,
+            row.tap,
+            ipv6.get(row.mac, ""),
         )
         for row in rows
     ]

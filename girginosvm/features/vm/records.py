@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from enum import IntEnum
+
 from girginosvm.state.records import Database, Record
 
 
@@ -75,6 +77,40 @@ class Observed(Record, frozen=True, kw_only=True):
     problem_code: str
     problem: str
     at_ms: int
+
+
+class UnmanagedVm(Record, frozen=True, kw_only=True):
+    """A libvirt domain on a node that the cluster does not have there."""
+
+    node: str
+    id: str
+    name: str
+    state: str
+    vcpu: int
+    memory_bytes: int
+    firmware: str
+    disks: str  # a list in JSON
+    nics: str  # a list in JSON
+    generation: int  # 0, unless this cluster has defined the domain
+
+
+class StoredTask(Record, frozen=True, kw_only=True):
+    """The task of a VM that has not ended yet. ``created_index`` is the log index of its request, and identifies it."""
+
+    vm: str
+    created_index: int
+    kind: str
+    task: str  # its fields in JSON
+    operation: str
+
+
+class LeftoverKind(IntEnum):
+    """Why a node has something of a VM that it has to delete. Stored in ``vm_leftover.moved``."""
+
+    NOT_ARRIVED = 0  # the VM stayed on its node
+    MOVED = 1  # the VM is on another node; its disks are deleted when it runs there
+    TAKEN_OVER = 2  # the standby node has taken the VM over; a guest from before that is powered off
+    DISKS_REPLACED = 3  # the VM is here and uses other disks; these are deleted when it runs with them
 
 
 def find_vm(db: Database, vm: str) -> Vm | None:

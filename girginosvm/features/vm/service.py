@@ -12,11 +12,12 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.orphans import VmLocation
 from girginosvm.features.vm.records import Vm, find_vm
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 
 
 def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Vm:
-    """The row of a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
+    """Return a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
     row = find_vm(tx, vm)
     if row is None:
         raise NotFound("vm-missing", f"there is no VM {vm}")
@@ -26,7 +27,7 @@ def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Vm:
 
 
 def get_kept_vm(tx: Tx, vm: str) -> Vm:
-    """The row of a VM that a user wants to keep. Raises Conflict when it is being deleted, unless that request still
+    """Return a VM that a user wants to keep. Raises Conflict when it is being deleted, unless that request still
     waits for an unreachable node: then it can be taken back."""
     row = get_vm(tx, vm)
     is_waiting = tx.version > 1 and row.deletion and _deletion_waits(tx, row)
@@ -101,20 +102,27 @@ def disk_bytes(disk_gb: int, min_disk_gb: int) -> int:
     return max(disk_gb, min_disk_gb, 1) * GIB
 
 
+class _GroupMember(Record, frozen=True, kw_only=True):
+    node: str
+    name: str
+    anti_affinity_soft: bool
+
+
 def group_members_by_node(db: Reader | Tx, project: str, group: str) -> dict[str, GroupMembers]:
     """The VMs of an anti-affinity group, by node. Those that are being deleted count, too."""
     if not group:
         return {}
     members: dict[str, GroupMembers] = {}
-    rows = db.all(
+    rows = db.load(
+        _GroupMember,
         "SELECT node, name, anti_affinity_soft FROM vm WHERE project = ? AND anti_affinity = ? AND anti_affinity <> '' "
         "ORDER BY name, id",
         (project, group),
     )
     for row in rows:
-        others = members.get(row["node"], GroupMembers())
-        is_exclusive = others.is_exclusive or not row["anti_affinity_soft"]
-        members[row["node"]] = GroupMembers((*others.names, row["name"]), is_exclusive)
+        others = members.get(row.node, GroupMembers())
+        is_exclusive = others.is_exclusive or not row.anti_affinity_soft
+        members[row.node] = GroupMembers((*others.names, row.name), is_exclusive)
     return members
 
 

@@ -16,9 +16,8 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import StoredTask, Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 TaskResult = dict[str, int | str]
@@ -26,7 +25,10 @@ _TYPES: Final[dict[str, type[Task]]] = {}
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
-    """A manifest names its handler. ``kind`` is that of its operation, and is stored."""
+    """Base class of tasks. The manifest of its feature names the handler that does the work on the node.
+
+    ``kind`` is stored with the task, and is also the kind of its operation.
+    """
 
     kind: ClassVar[str]
     pauses_guest: ClassVar[bool] = False
@@ -36,45 +38,45 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         _TYPES[cls.kind] = cls
 
     def complete(self, tx: Tx, vm: Vm, result: TaskResult) -> bool:
-        """Record what its handler has done. Returns whether the VM has to be defined or started again."""
+        """Record the result of the handler. Returns whether the VM has to be defined or started again."""
         return False
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
-        """Undo what was recorded when it began."""
+        """Undo what was recorded when the task began."""
 
     def fail(self, tx: Tx, vm: Vm, code: str, problem: str) -> None:
-        """The same, for a task that passes the reason on."""
+        """Undo a task that has failed. Override it if something else has to learn the reason."""
         self.cancel(tx, vm)
 
 
 def _subject(vm: str, index: int) -> str:
-    """Each task has its own, so that one which follows another does not overtake it."""
+    """Return the subject of a task's operation. Each task has its own, so that it does not end an earlier one."""
     return operations.part_of(vm, f"task-{index}")
 
 
-def decode_task(row: Row) -> Task:
-    """The task in a row of ``vm_task``."""
-    return msgspec.json.decode(row["task"], type=_TYPES[row["kind"]])
+def decode_task(row: StoredTask) -> Task:
+    """Return a stored task as an instance of its class."""
+    return msgspec.json.decode(row.task, type=_TYPES[row.kind])
 
 
 def get_idle_vm(tx: Tx, vm: str) -> Vm:
-    """The row of a VM whose node can change it now. Raises the reason otherwise."""
+    """Return a VM that its node can change now. Raises an error with the reason if it cannot."""
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
     if node := nodes.unreachable_name(tx, row.node):
         raise Conflict("node-unheard", f"cannot change VM {row.name} now: its node {node} is unreachable")
     require_no_task(tx, row)
-    if busy := tx.one(
+    if busy := tx.value(
         "SELECT kind FROM operation WHERE subject_id = ? AND state = 'running' ORDER BY id LIMIT 1", (vm,)
     ):
-        raise _busy(row, busy["kind"])
+        raise _busy(row, busy)
     return row
 
 
 def require_no_task(tx: Tx, row: Vm) -> None:
-    """Raise Unavailable ``vm-busy``."""
-    if task := tx.one("SELECT kind FROM vm_task WHERE vm = ?", (row.id,)):
-        raise _busy(row, task["kind"])
+    """Raise Unavailable ``vm-busy`` if the VM has a task that has not ended."""
+    if kind := tx.value("SELECT kind FROM vm_task WHERE vm = ?", (row.id,)):
+        raise _busy(row, kind)
 
 
 def _busy(row: Vm, kind: str) -> Unavailable:
@@ -83,7 +85,7 @@ def _busy(row: Vm, kind: str) -> Unavailable:
 
 
 def get_own_vm(tx: Tx, vm: str) -> Vm:
-    """The same for a change of disks or devices, which must exist and be those that girginosvm has created."""
+    """Return a VM whose disks and devices can be changed now: it is idle, exists on its node and was not adopted."""
     row = get_idle_vm(tx, vm)
     if row.adopted:
         detail = f"VM {row.name} was adopted: girginosvm does not change its disks and devices"
@@ -95,12 +97,12 @@ def get_own_vm(tx: Tx, vm: str) -> Vm:
 
 
 def has_guest(tx: Tx, vm: str) -> bool:
-    """Whether its node has reported the VM as running or paused."""
+    """Return whether the node has reported the VM as running or paused."""
     return bool(tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm,)))
 
 
 def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
-    """``row`` is that of an idle VM."""
+    """Store a task for an idle VM, and start its operation."""
     operation = operations.start(
         tx,
         kind=task.kind,
@@ -116,25 +118,25 @@ def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
 
 
 def kept_power(tx: Tx, row: Vm) -> str:
-    """The desired power for a new generation that is no request to start: a guest that has shut down stays off."""
+    """Return the desired power after a change of the VM. A guest that has shut itself down stays off."""
     has_shut_down = tx.one(
         "SELECT 1 FROM vm_found WHERE vm = ? AND generation = ? AND state = 'stopped' AND reason = 'shutdown'",
         (row.id, row.generation),
     )
-    return "off" if has_shut_down else str(row.power)
+    return "off" if has_shut_down else row.power
 
 
 def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
-    """If the task has changed the VM, its operation ends when the VM has reached the new generation."""
+    """End the task of a VM. If it has changed the VM, its operation ends when the node has applied the change."""
     row, stored = get_vm(tx, vm), _take_task(tx, vm)
     if stored is None:
         return
     if decode_task(stored).complete(tx, row, result):
         generation = row.generation + 1
         tx.execute("UPDATE vm SET power = ?, generation = ? WHERE id = ?", (kept_power(tx, row), generation, vm))
-        operations.change_subject(tx, stored["operation"], vm, generation)
+        operations.change_subject(tx, stored.operation, vm, generation)
     else:
-        operations.finish(tx, _subject(vm, stored["created_index"]), tx.index)
+        operations.finish(tx, _subject(vm, stored.created_index), tx.index)
 
 
 def cancel_task(tx: Tx, vm: str, code: str, problem: str) -> None:
@@ -143,13 +145,13 @@ def cancel_task(tx: Tx, vm: str, code: str, problem: str) -> None:
     if stored is None:
         return
     decode_task(stored).fail(tx, row, code, problem)
-    operations.finish(tx, _subject(vm, stored["created_index"]), tx.index, code=code, problem=problem)
-    text = event_text("vm.task-failed", what=stored["kind"], name=row.name, why=problem)
+    operations.finish(tx, _subject(vm, stored.created_index), tx.index, code=code, problem=problem)
+    text = event_text("vm.task-failed", what=stored.kind, name=row.name, why=problem)
     tx.event("vm.task-failed", "vm", vm, text)
 
 
-def _take_task(tx: Tx, vm: str) -> Row | None:
-    stored = tx.one("SELECT * FROM vm_task WHERE vm = ?", (vm,))
+def _take_task(tx: Tx, vm: str) -> StoredTask | None:
+    stored = tx.load_one(StoredTask, "SELECT * FROM vm_task WHERE vm = ?", (vm,))
     tx.execute("DELETE FROM vm_task WHERE vm = ?", (vm,))
     return stored
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import ipaddress
 from collections import defaultdict
 from functools import lru_cache
-from typing import Any, Final
+from itertools import groupby
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -13,7 +14,6 @@ from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
-from girginosvm.features.migration.disks import LeftoverKind
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.definition import guest_gateway
 from girginosvm.features.network.ipv6 import guest_address
@@ -22,11 +22,37 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.replica.service import is_device
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
 from girginosvm.features.vm.options import decode_options
+from girginosvm.features.vm.records import Disk, LeftoverKind, StoredTask, Vm
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
 
+_D = TypeVar("_D", bound=Disk)
 _ON_THIS_NODE: Final = "vm.node = ?"
 _ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
+
+
+class _VmWithReport(Vm, frozen=True, kw_only=True):
+    """A VM with its last report, which is empty before the first one, and the time of its newest request."""
+
+    f_state: str
+    f_reason: str
+    f_generation: int
+    f_reboots: int
+    f_acceleration: str
+    f_agent: bool
+    f_problem: str
+    asked_ms: int
+
+
+class _DiskWithImage(Disk, frozen=True, kw_only=True):
+    """A disk with the state of this node's copy of its image. ``holder`` is a node that has the image."""
+
+    pool_path: str
+    image_name: str | None
+    copy: str
+    copy_problem: str
+    holder: str
 
 
 def desired_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
@@ -46,7 +72,8 @@ def desired_vm(reader: Reader, context: NodeContext, vm: str) -> DesiredVm:
 
 def _load(reader: Reader, context: NodeContext, condition: str, value: str = "") -> tuple[DesiredVm, ...]:
     value = value or context.node
-    rows = reader.all(
+    rows = reader.load(
+        _VmWithReport,
         "SELECT vm.*, ifnull(f.state, '') AS f_state, ifnull(f.reason, '') AS f_reason, "
         "ifnull(f.generation, 0) AS f_generation, ifnull(f.reboots, 0) AS f_reboots, "
         "ifnull(f.acceleration, '') AS f_acceleration, ifnull(f.agent, 0) AS f_agent, "
@@ -56,8 +83,9 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
         (value,),
     )
     # Disks of adopted VMs are outside all pools. They are never created or deleted.
-    disks = _group_by_vm(
-        reader.all(
+    disks = _disks_by_vm(
+        reader.load(
+            _DiskWithImage,
             "SELECT vm_disk.*, ifnull(pool.path, '') AS pool_path, "
             "image.name AS image_name, ifnull(c.state, '') AS copy, "
             "ifnull(c.problem, '') AS copy_problem, "
@@ -73,24 +101,25 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
     nics = _group_by_vm(sorted(networks.interfaces(reader, condition, value), key=lambda nic: nic["n"]))
     revisions = firewalls.revisions(reader, condition, value)
     image_directory = str(context.image_path(""))
-    unmeasured = _group_by_vm(
-        reader.all(
-            "SELECT vm_disk.vm, n, path FROM vm JOIN vm_disk ON vm_disk.vm = vm.id "
+    unmeasured = _disks_by_vm(
+        reader.load(
+            Disk,
+            "SELECT vm_disk.* FROM vm JOIN vm_disk ON vm_disk.vm = vm.id "
             f"WHERE {condition} AND adopted = 1 AND size_bytes = 0 ORDER BY vm_disk.vm, n",
             (value,),
         )
     )
     if reader.level < 2:  # there are no commands yet to withdraw a request or to report the size of a disk
-        rows, unmeasured = [{**row, "asked_ms": 0} for row in rows], {}
+        rows, unmeasured = [msgspec.structs.replace(row, asked_ms=0) for row in rows], {}
     extras = _extras(reader, context, condition, value) if reader.level > 1 else {}
     return tuple(
         msgspec.structs.replace(
-            _desired_vm(row, disks.get(row["id"], []), nics.get(row["id"], []), context, image_directory),
-            firewall_revision=revisions.get(row["id"], 0),
-            unmeasured_disks=tuple((disk["n"], disk["path"]) for disk in unmeasured.get(row["id"], [])),
+            _desired_vm(row, disks.get(row.id, []), nics.get(row.id, []), context, image_directory),
+            firewall_revision=revisions.get(row.id, 0),
+            unmeasured_disks=tuple((disk.n, disk.path) for disk in unmeasured.get(row.id, [])),
             is_changeable=reader.level > 1,
-            reports_processor=reader.level >= processors.LEVEL and not row["adopted"],
-            **extras.get(row["id"], {}),
+            reports_processor=reader.level >= processors.LEVEL and not row.adopted,
+            **extras.get(row.id, {}),
         )
         for row in rows
     )
@@ -105,7 +134,7 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
 
     extras: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for row in rows_of("vm_task"):
-        extras[row["vm"]]["task"] = row
+        extras[row["vm"]]["task"] = to_record(StoredTask, row)
     for row in rows_of("vm_restart"):
         extras[row["vm"]]["reported_lacks"] = row["lacks"]
     for row in rows_of("vm_option"):
@@ -125,8 +154,7 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
 
 def desired_generation(reader: Reader, vm: str, node: str) -> int:
     """The current generation of a VM; 0 when it is no longer on this node."""
-    row = reader.one("SELECT generation FROM vm WHERE id = ? AND node = ?", (vm, node))
-    return int(row["generation"]) if row else 0
+    return int(reader.value("SELECT generation FROM vm WHERE id = ? AND node = ?", (vm, node)) or 0)
 
 
 def _group_by_vm(rows: list[dict[str, Any]]) -> dict[str, list[dict[str, Any]]]:
@@ -136,66 +164,70 @@ def _group_by_vm(rows: list[dict[str, Any]]) -> dict[str, list[dict[str, Any]]]:
     return groups
 
 
+def _disks_by_vm(disks: list[_D]) -> dict[str, list[_D]]:
+    return {vm: list(group) for vm, group in groupby(disks, key=lambda disk: disk.vm)}
+
+
 def _desired_vm(
-    row: dict[str, Any],
-    disks: list[dict[str, Any]],
+    row: _VmWithReport,
+    disks: list[_DiskWithImage],
     nics: list[dict[str, Any]],
     context: NodeContext,
     image_directory: str,
 ) -> DesiredVm:
     return DesiredVm(
-        id=row["id"],
-        name=row["name"],
-        generation=row["generation"],
-        power=row["power"],
-        stop_mode=row["stop_mode"],
-        stop_deadline_ms=row["stop_by_ms"],
-        reboot_requests=row["reboots"],
-        reboot_force=bool(row["reboot_force"]),
-        deletion=row["doomed"],
-        adopted=bool(row["adopted"]),
-        vcpu=row["vcpu"],
-        memory_bytes=row["memory_bytes"],
-        firmware=row["firmware"],
+        id=row.id,
+        name=row.name,
+        generation=row.generation,
+        power=row.power,
+        stop_mode=row.stop_mode,
+        stop_deadline_ms=row.stop_by_ms,
+        reboot_requests=row.reboots,
+        reboot_force=row.reboot_force,
+        deletion=row.deletion,
+        adopted=row.adopted,
+        vcpu=row.vcpu,
+        memory_bytes=row.memory_bytes,
+        firmware=row.firmware,
         disks=tuple(_disk(disk, context, image_directory) for disk in disks),
         nics=tuple(_nic(nic) for nic in nics),
-        ssh_keys=tuple(msgspec.json.decode(row["ssh_keys"])),
-        user_data=row["user_data"],
-        requested_ms=row["asked_ms"],
-        reported_state=row["f_state"],
-        reported_reason=row["f_reason"],
-        reported_generation=row["f_generation"],
-        reported_reboots=row["f_reboots"],
-        reported_acceleration=row["f_acceleration"],
-        reported_agent=bool(row["f_agent"]),
-        reported_problem=row["f_problem"],
+        ssh_keys=tuple(msgspec.json.decode(row.ssh_keys)),
+        user_data=row.user_data,
+        requested_ms=row.asked_ms,
+        reported_state=row.f_state,
+        reported_reason=row.f_reason,
+        reported_generation=row.f_generation,
+        reported_reboots=row.f_reboots,
+        reported_acceleration=row.f_acceleration,
+        reported_agent=row.f_agent,
+        reported_problem=row.f_problem,
     )
 
 
-def _disk(row: dict[str, Any], context: NodeContext, image_directory: str) -> DesiredDisk:
-    base = f"{image_directory}/{images.file_name(row['image'], row['image_format'])}" if row["image"] else ""
+def _disk(row: _DiskWithImage, context: NodeContext, image_directory: str) -> DesiredDisk:
+    base = f"{image_directory}/{images.file_name(row.image, row.image_format)}" if row.image else ""
     return DesiredDisk(
-        path=context.host_path(row["path"]),
-        format=row["format"],
-        size_bytes=row["size_bytes"],
-        pool=context.host_path(row["pool_path"]),
+        path=context.host_path(row.path),
+        format=row.format,
+        size_bytes=row.size_bytes,
+        pool=context.host_path(row.pool_path),
         base=base,
-        base_format=row["image_format"],
-        full_copy=bool(row["full_copy"]),
+        base_format=row.image_format,
+        full_copy=row.full_copy,
         waiting_for=_image_wait(row),
-        is_replicated=is_device(row["path"]),
-        number=row["n"],
+        is_replicated=is_device(row.path),
+        number=row.n,
     )
 
 
-def _image_wait(row: dict[str, Any]) -> Message | None:
-    if row["copy"] != "wanted":
+def _image_wait(row: _DiskWithImage) -> Message | None:
+    if row.copy != "wanted":
         return None
-    if row["copy_problem"]:
-        return message("step.image-fails", image=row["image_name"], why=row["copy_problem"])
-    if not row["holder"]:
-        return message("step.image-mirror", image=row["image_name"])
-    return message("step.image", image=row["image_name"], node=row["holder"])
+    if row.copy_problem:
+        return message("step.image-fails", image=row.image_name or "", why=row.copy_problem)
+    if not row.holder:
+        return message("step.image-mirror", image=row.image_name or "")
+    return message("step.image", image=row.image_name or "", node=row.holder)
 
 
 @lru_cache(maxsize=256)
@@ -229,13 +261,13 @@ def moving_vms(reader: Reader, node: str) -> tuple[frozenset[str], frozenset[str
     node has something besides: because they arrive, or have left."""
     if reader.level < 2:
         return frozenset(), frozenset()
-    leaving = reader.all(
+    leaving = reader.column(
         "SELECT vm FROM vm_migration WHERE source = ? AND state = 'copying' "
         "UNION SELECT vm FROM vm_leftover WHERE node = ? AND moved = ? ORDER BY vm",
         (node, node, LeftoverKind.TAKEN_OVER),
     )
-    others = reader.all(
+    others = reader.column(
         "SELECT vm FROM vm_migration WHERE target = ? UNION SELECT vm FROM vm_leftover WHERE node = ? ORDER BY vm",
         (node, node),
     )
-    return frozenset(row["vm"] for row in leaving), frozenset(row["vm"] for row in others)
+    return frozenset(leaving), frozenset(others)

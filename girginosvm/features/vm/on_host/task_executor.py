@@ -58,8 +58,8 @@ class TaskExecutor:
         """Raises the problems after which it is tried again."""
         assert vm.task is not None
         report = self._reports.get(vm.id)
-        if report is None or report.task != vm.task["created_index"]:
-            report = self._reports[vm.id] = await self._carry_out(vm, decode_task(vm.task), vm.task["created_index"])
+        if report is None or report.task != vm.task.created_index:
+            report = self._reports[vm.id] = await self._carry_out(vm, decode_task(vm.task), vm.task.created_index)
         await self._context.propose(report)
         del self._reports[vm.id]
 

@@ -2,23 +2,28 @@
 
 ``detail`` describes the error in one sentence, with the values that matter. ``code`` is stable and names the page
 ``/problems/<code>``. Any exception that is not a ``Problem`` is a bug.
+
+Detail and hint are given as a ``phrase``, which clients can translate. A plain string is for what is the same in every
+language, such as a command, and for the words of another program.
 """
 
 from __future__ import annotations
 
 import errno
-from typing import ClassVar
+from typing import ClassVar, Final
 
 import msgspec
 
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+
+_STORED_MESSAGES_LEVEL: Final = 3
 
 
 class FieldError(msgspec.Struct, frozen=True, omit_defaults=True):
     """An error in one field. ``pointer`` is a JSON pointer to the field in the request body (RFC 6901).
 
-    ``message`` is the same text as a code with values, for translation. It is set while a request is decoded, and never
-    stored in the log.
+    ``message`` is the same text as a code with values, for translation.
     """
 
     pointer: str
@@ -26,7 +31,25 @@ class FieldError(msgspec.Struct, frozen=True, omit_defaults=True):
     message: Message | None = None
 
 
-class ProblemBody(msgspec.Struct, frozen=True, omit_defaults=True, rename={"field_errors": "faults"}):
+def field_error(pointer: str, detail: Message | str) -> FieldError:
+    """Return the error of the field at ``pointer``."""
+    return FieldError(pointer, _english(detail), _as_message(detail))
+
+
+def _english(text: Message | str) -> str:
+    return text.text if isinstance(text, Message) else text
+
+
+def _as_message(text: Message | str) -> Message | None:
+    return text if isinstance(text, Message) else None
+
+
+class ProblemBody(
+    msgspec.Struct,
+    frozen=True,
+    omit_defaults=True,
+    rename={"field_errors": "faults", "detail_message": "detail_said", "hint_message": "hint_said"},
+):
     """A problem as data: in the outcomes of the log, in HTTP responses, and on the CLI's stderr."""
 
     family: str
@@ -36,6 +59,8 @@ class ProblemBody(msgspec.Struct, frozen=True, omit_defaults=True, rename={"fiel
     field_errors: tuple[FieldError, ...] = ()
     hint: str = ""
     retry_after_s: int = 0
+    detail_message: Message | None = None
+    hint_message: Message | None = None
 
 
 class Problem(Exception):
@@ -48,14 +73,29 @@ class Problem(Exception):
     audited: ClassVar[bool] = False  # the rejection of a command is recorded as an event
 
     def __init__(
-        self, code: str, detail: str, *, errors: tuple[FieldError, ...] = (), hint: str = "", retry_after_s: int = 0
+        self,
+        code: str,
+        detail: Message | str,
+        *,
+        errors: tuple[FieldError, ...] = (),
+        hint: Message | str = "",
+        retry_after_s: int = 0,
     ) -> None:
-        super().__init__(detail)
         self.code = code
-        self.detail = detail
+        self.detail, self.detail_message = _english(detail), _as_message(detail)
         self.field_errors = errors
-        self.hint = hint
+        self.set_hint(hint)
         self.retry_after_s = retry_after_s
+        super().__init__(self.detail)
+
+    def set_hint(self, hint: Message | str) -> None:
+        """Replace the hint, in all languages."""
+        self.hint, self.hint_message = _english(hint), _as_message(hint)
+
+    @property
+    def cause(self) -> Message | str:
+        """The detail as a part of another error, so that it stays translatable there."""
+        return self.detail_message or self.detail
 
     def body(self) -> ProblemBody:
         """Return the problem as data."""
@@ -67,7 +107,19 @@ class Problem(Exception):
             field_errors=self.field_errors,
             hint=self.hint,
             retry_after_s=self.retry_after_s,
+            detail_message=self.detail_message,
+            hint_message=self.hint_message,
         )
+
+    def stored_body(self, level: int) -> ProblemBody:
+        """Return the problem as the replicated database holds it at a feature level.
+
+        Older releases store the English texts only, and all nodes of a cluster must store the same bytes.
+        """
+        if level >= _STORED_MESSAGES_LEVEL:
+            return self.body()
+        errors = tuple(FieldError(error.pointer, error.detail) for error in self.field_errors)
+        return msgspec.structs.replace(self.body(), field_errors=errors, detail_message=None, hint_message=None)
 
 
 class Invalid(Problem):
@@ -167,10 +219,11 @@ class InternalError(Problem):
     family = "Bug"
 
 
-def disk_error(code: str, failed_action: str, error: OSError) -> HostError:
+def disk_error(code: str, failed_action: Message | str, error: OSError) -> HostError:
     """Return the HostError for a failed write: code ``disk-full`` for a full disk or quota, otherwise ``code``."""
     full = is_disk_full(error)
-    return HostError("disk-full" if full else code, f"{failed_action}: {error.strerror or error}")
+    detail = phrase("{subject}: {reason}", subject=failed_action, reason=error.strerror or error)
+    return HostError("disk-full" if full else code, detail)
 
 
 def is_disk_full(error: OSError) -> bool:
@@ -207,9 +260,11 @@ def problem_from_body(body: ProblemBody) -> Problem:
     An error class that this release does not know becomes InternalError.
     """
     problem_type = PROBLEM_TYPES.get(body.family, InternalError)
-    return problem_type(
+    problem = problem_type(
         body.code, body.detail, errors=body.field_errors, hint=body.hint, retry_after_s=body.retry_after_s
     )
+    problem.detail_message, problem.hint_message = body.detail_message, body.hint_message
+    return problem
 
 
 def find_problem(error: BaseException) -> Problem | None:

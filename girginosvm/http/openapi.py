@@ -43,6 +43,8 @@ _PROBLEM: Final[dict[str, Any]] = {
         "family": {"type": "string"},
         "instance": {"type": "string"},
         "hint": {"type": "string"},
+        "detail_said": {"$ref": _REF.format(name="Said")},
+        "hint_said": {"$ref": _REF.format(name="Said")},
         "retry_after_s": {"type": "integer"},
         "errors": {
             "type": "array",

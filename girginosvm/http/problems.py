@@ -23,7 +23,8 @@ def http_status(problem: Problem) -> int:
 def problem_document(problem: Problem, *, instance: str = "") -> dict[str, Any]:
     """Return the problem as a JSON document (RFC 9457, 3).
 
-    Our own members are ``family``, ``code``, ``errors`` and ``hint``.
+    Our own members are ``family``, ``code``, ``errors``, ``hint``, and for translations ``detail_said`` and
+    ``hint_said``.
     """
     body: dict[str, Any] = {
         "type": f"/problems/{problem.code}",
@@ -33,6 +34,8 @@ def problem_document(problem: Problem, *, instance: str = "") -> dict[str, Any]:
         "code": problem.code,
         "family": problem.family,
     }
+    if problem.detail_message:
+        body["detail_said"] = problem.detail_message
     if instance:
         body["instance"] = instance
     if problem.field_errors:
@@ -40,13 +43,15 @@ def problem_document(problem: Problem, *, instance: str = "") -> dict[str, Any]:
             {
                 "pointer": error.pointer,
                 "detail": error.detail,
-                # Errors from the log, or from checks in the features, are text only.
+                # Errors that were stored below feature level 3 are text only.
                 "detail_said": error.message or parse_message(error.detail, "fault"),
             }
             for error in problem.field_errors
         ]
     if problem.hint:
         body["hint"] = problem.hint
+    if problem.hint_message:
+        body["hint_said"] = problem.hint_message
     if problem.retry_after_s:
         body["retry_after_s"] = problem.retry_after_s
     return body

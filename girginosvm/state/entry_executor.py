@@ -241,14 +241,14 @@ class EntryExecutor:
         execute_control(self._db, "ROLLBACK TO command")
         if isinstance(error, Problem):
             try:
-                outcome = codec.encode(Outcome(entry.index, problem=error.body()))
+                outcome = codec.encode(Outcome(entry.index, problem=error.stored_body(self._level)))
                 codec.decode_outcome(outcome)
                 return outcome
             except (msgspec.MsgspecError, TypeError, ValueError) as encoding_error:
                 error = encoding_error
         self._log.error("apply.internal-error", command=envelope.name, index=entry.index, error=repr(error))
         problem = InternalError("internal-error", f"internal error, reference {entry.index}; nothing was changed")
-        return codec.encode(Outcome(entry.index, problem=problem.body()))
+        return codec.encode(Outcome(entry.index, problem=problem.stored_body(self._level)))
 
     def _log_rejection(self, envelope: Envelope, entry: Entry, head: ChainHead, problem: Problem) -> ChainHead:
         """Write an event about a rejected command, in place of its own events."""

@@ -30,6 +30,7 @@ _NESTED_KINDS: Final = {
 # Values in the stored reasons for the feature level. These are joined by semicolons, and a reason must not take up the
 # next one as a part of its last value.
 _LEVEL_VALUES: Final = {"level": r"\d+", "name": r"[^;()]+", "names": r"(?:[^;()]|\([^()]*\))+"}
+_PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 MESSAGES: Final = {
     # Steps of an operation.
     "step.accepted": "accepted",
@@ -176,8 +177,12 @@ class Message(msgspec.Struct, frozen=True):
     @property
     def text(self) -> str:
         """The message in English."""
-        values = {name: format_value(value) for name, value in self.values.items()}
-        return MESSAGES[self.code].format(**values)
+        # The code of a phrase is its template. It may come from another node, so ``str.format`` must not read it.
+        template = MESSAGES.get(self.code, self.code)
+        return _PLACEHOLDER.sub(lambda match: str(format_value(self.values.get(match[1], match[0]))), template)
+
+    def __str__(self) -> str:
+        return self.text
 
     @property
     def stored_text(self) -> str:

@@ -270,5 +270,6 @@ class ApiBackend:
             if self._membership.removed:
                 detail = "the request was refused: this node was removed from its cluster"
                 raise Conflict("member-gone", detail, hint=membership.REJOIN_HINT) from problem
-            problem.hint = self._membership.notice or problem.hint
+            if self._membership.notice:
+                problem.set_hint(self._membership.notice)
             raise

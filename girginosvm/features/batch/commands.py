@@ -71,7 +71,10 @@ class BatchCommand(Command, frozen=True, kw_only=True):
                 started = self.for_vm(vm).apply(tx)
         except Problem as problem:
             row |= {"state": "failed", "problem_code": problem.code, "problem": problem.detail}
-            row |= {"refusal": msgspec.json.encode(problem.body()).decode(), "finished_at_ms": tx.log_time_ms}
+            row |= {
+                "refusal": msgspec.json.encode(problem.stored_body(tx.level)).decode(),
+                "finished_at_ms": tx.log_time_ms,
+            }
         else:
             row |= {"state": "running", "operation": started.operation, "node": started.node}
         tx.insert("batch_result", **row)

@@ -18,6 +18,7 @@ import msgspec
 from girginosvm.core.action import ListQuery
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import R, to_record
 from girginosvm.state.sqlite import IN_ORDER, Row
 
 MAX_FILTER_CHARACTERS: Final = 1000
@@ -88,6 +89,20 @@ def fetch_page(
     for row in rows:
         del row["page_key"]
     return rows, cursor
+
+
+def load_page(
+    kind: type[R],
+    reader: Reader,
+    sql: str,
+    columns: dict[str, str],
+    request: ListQuery,
+    *,
+    sql_params: tuple[str | int, ...] = (),
+) -> tuple[list[R], str]:
+    """Return one page of a list as records, and the cursor of the next page. See ``fetch_page`` for the arguments."""
+    rows, cursor = fetch_page(reader, sql, columns, request, sql_params=sql_params)
+    return [to_record(kind, row) for row in rows], cursor
 
 
 def _sort_column(field: str, columns: dict[str, str], indexed_fields: frozenset[str]) -> str:

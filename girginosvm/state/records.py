@@ -60,6 +60,10 @@ class Database:
         values = self.column(sql, params)
         return values[0] if values else None
 
+    def mapping(self, sql: str, params: Iterable[Any] = ()) -> dict[Any, Any]:
+        """Return the second column of all rows by the first. The query has two columns, with different names."""
+        return {key: value for key, value in (row.values() for row in self.all(sql, params))}
+
 
 def to_record(kind: type[R], row: Row) -> R:
     """Convert a row. SQLite has no booleans, so 0 and 1 become those where the field is a ``bool``."""

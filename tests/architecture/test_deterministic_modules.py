@@ -59,7 +59,15 @@ NONDETERMINISTIC_MODULES = {
 }
 # Functions whose result depends on the order of their argument.
 ORDER_DEPENDENT_FUNCTIONS = {"list", "tuple", "enumerate", "iter", "next", "map", "zip", "join", "encode"}
-QUERY_METHODS = {"all": "all", "load": "all", "column": "all", "one": "one", "load_one": "one", "value": "one"}
+QUERY_METHODS = {
+    "all": "all",
+    "load": "all",
+    "column": "all",
+    "mapping": "all",
+    "one": "one",
+    "load_one": "one",
+    "value": "one",
+}
 # Queries with one row for any table, or with the same result in any order of rows.
 UNAMBIGUOUS_QUERY = re.compile(
     r"SELECT (1|count\(\*\)|min\(|max\(|sum\(|ifnull\(sum\()[^,]*(,[^,]*(sum|min|max)\()*", re.S

@@ -62,7 +62,7 @@ class Database:
 
     def mapping(self, sql: str, params: Iterable[Any] = ()) -> dict[Any, Any]:
         """Return the second column of all rows by the first. The query has two columns, with different names."""
-        return {key: value for key, value in (row.values() for row in self.all(sql, params))}
+        return dict(tuple(row.values()) for row in self.all(sql, params))
 
 
 def to_record(kind: type[R], row: Row) -> R:

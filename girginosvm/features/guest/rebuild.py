@@ -80,17 +80,17 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             raise SafetyCheckFailed("confirm-missing", f"this replaces the system of VM {row.name}", hint="--confirm")
         image = images.get_disk_image(tx, self.image or row.image)
         old = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))[0]
-        size_bytes, firmware = max(old["size_bytes"], images.min_disk_gb(image) * GIB), image["firmware"]
+        size_bytes, firmware = max(old["size_bytes"], images.min_disk_gb(image) * GIB), image.firmware
         require_space(tx, row.node, old["pool"], size_bytes)
         require_capacity(tx, row, memory_bytes=0, firmware=firmware)
         require_uefi(firmware or row.firmware, get_options(tx, self.vm))
-        images.request_copy(tx, image["id"], row.node)
+        images.request_copy(tx, image.id, row.node)
         task = RebuildTask(
-            path=target_path(storage.get_pool(tx, old["pool"])["path"], self.vm, 0, row.generation + 1, old["format"]),
+            path=target_path(storage.get_pool(tx, old["pool"]).path, self.vm, 0, row.generation + 1, old["format"]),
             size_bytes=size_bytes,
-            image=image["id"],
-            image_name=image["name"],
-            image_format=image["format"],
+            image=image.id,
+            image_name=image.name,
+            image_format=image.format,
             firmware=firmware or row.firmware,
             purge=self.purge,
         )

@@ -102,7 +102,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
                 n=disk["n"],
                 minor=replicas.free_minor(tx),
                 pool=disk["pool"],
-                backing=target_path(pool["path"], self.vm, disk["n"], row.generation + 1, "raw"),
+                backing=target_path(pool.path, self.vm, disk["n"], row.generation + 1, "raw"),
                 size_bytes=disk["size_bytes"],
             )
         for number, node in enumerate((row.node, second)):

@@ -82,14 +82,14 @@ class AddDisk(Command, frozen=True, kw_only=True):
         if number == MAX_DISKS:
             raise Conflict("too-many-devices", f"VM {row.name} has {MAX_DISKS} disks, which is the limit")
         pool = storage.get_pool(tx, self.pool or disks[0]["pool"])
-        require_space(tx, row.node, pool["id"], self.size_gb * GIB)
-        disk_format = default_format(pool["path"])
+        require_space(tx, row.node, pool.id, self.size_gb * GIB)
+        disk_format = default_format(pool.path)
         tx.insert(
             "vm_disk",
             vm=self.vm,
             n=number,
-            pool=pool["id"],
-            path=target_path(pool["path"], self.vm, number, row.generation + 1, disk_format),
+            pool=pool.id,
+            path=target_path(pool.path, self.vm, number, row.generation + 1, disk_format),
             format=disk_format,
             size_bytes=self.size_gb * GIB,
             image="",

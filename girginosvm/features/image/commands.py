@@ -7,21 +7,21 @@ from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import NAME_PATTERN, ImageName, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.image.records import Image, find_copy, find_image, find_image_by_name
 from girginosvm.features.image.service import get_image
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
-def _require_not_in_drive(tx: Tx, image: Row) -> None:
+def _require_not_in_drive(tx: Tx, image: Image) -> None:
     user = tx.one(
         "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_option WHERE instr(options, ?1) "
         "UNION SELECT vm FROM vm_task WHERE instr(task, ?1)) ORDER BY name, id LIMIT 1",
-        (image["id"],),
+        (image.id,),
     )
     if user is not None:
-        detail = f"cannot delete image {image['name']}: VM {user['name']} has it in its drive, or is rebuilt from it"
+        detail = f"cannot delete image {image.name}: VM {user['name']} has it in its drive, or is rebuilt from it"
         raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user["name"]} --iso ""')
 
 
@@ -91,14 +91,14 @@ class RecordImage(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        existing = tx.one("SELECT * FROM image WHERE name = ?", (self.name,))
-        if existing is not None and (existing["id"], existing["sha256"], self.state) == (self.id, self.sha256, "ready"):
+        existing = find_image_by_name(tx, self.name)
+        if existing is not None and (existing.id, existing.sha256, self.state) == (self.id, self.sha256, "ready"):
             return self._reattach_copy(tx)
-        if existing is not None and existing["state"] != "failed":
-            raise Conflict("image-exists", f"an image named {self.name} already exists (state: {existing['state']})")
+        if existing is not None and existing.state != "failed":
+            raise Conflict("image-exists", f"an image named {self.name} already exists (state: {existing.state})")
         image = self.id
         if existing is not None:
-            tx.execute("DELETE FROM image WHERE id = ?", (existing["id"],))
+            tx.execute("DELETE FROM image WHERE id = ?", (existing.id,))
             image = image or self._resumable_id(tx, existing)
         image = image or tx.new_id()
         tx.insert(
@@ -137,16 +137,14 @@ class RecordImage(Command, frozen=True, kw_only=True):
         tx.event(f"image.{self.state}", "image", image, text)
         return result
 
-    def _resumable_id(self, tx: Tx, failed: Row) -> str:
+    def _resumable_id(self, tx: Tx, failed: Image) -> str:
         """The id of a failed download of the same file on the same node, which then continues with the part that has
         arrived. Otherwise that part is deleted, and the result is empty."""
         if tx.version == 1:
             return ""
-        if (failed["sha256"], failed["format"], failed["node"]) == (self.sha256, self.format, self.node):
-            return str(failed["id"])
-        tx.execute(
-            "INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (failed["id"], failed["node"], failed["format"])
-        )
+        if (failed.sha256, failed.format, failed.node) == (self.sha256, self.format, self.node):
+            return failed.id
+        tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (failed.id, failed.node, failed.format))
         return ""
 
     def _reattach_copy(self, tx: Tx) -> dict[str, str]:
@@ -209,32 +207,28 @@ class RemoveImage(Command, frozen=True, kw_only=True):
             names = ", ".join(user["name"] for user in users[:5]) + (", ..." if len(users) > 5 else "")
             raise InUse(
                 "image-in-use",
-                f"cannot delete image {row['name']}: the disks of these VMs are linked clones of it: {names}",
+                f"cannot delete image {row.name}: the disks of these VMs are linked clones of it: {names}",
                 hint="delete these VMs with their disks first (girginosvm vm delete VM --purge)",
             )
         retained_disk = tx.one("SELECT path FROM disk_kept WHERE image = ? ORDER BY path, node LIMIT 1", (self.image,))
         if retained_disk is not None:
             raise InUse(
                 "image-in-use",
-                f"cannot delete image {row['name']}: the retained disk {retained_disk['path']} is a linked clone of it",
+                f"cannot delete image {row.name}: the retained disk {retained_disk['path']} is a linked clone of it",
                 hint="girginosvm storage disk list shows retained disks; storage disk delete deletes one",
             )
         if tx.level > 1:
             _require_not_in_drive(tx, row)
         tx.execute("DELETE FROM image WHERE id = ?", (self.image,))
         tx.execute(
-            "INSERT INTO image_gone SELECT image, node, ? FROM image_copy WHERE image = ?", (row["format"], self.image)
+            "INSERT INTO image_gone SELECT image, node, ? FROM image_copy WHERE image = ?", (row.format, self.image)
         )
         # A failed download has left a part of the file, but no row of a copy.
-        tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (self.image, row["node"], row["format"]))
+        tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (self.image, row.node, row.format))
         tx.execute("DELETE FROM image_copy WHERE image = ?", (self.image,))
         nodes.delete_report_numbers(tx, f"image {self.image}")
-        tx.execute(
-            "UPDATE operation SET state = 'failed', problem_code = 'overtaken', problem = 'the image was deleted', "
-            "finished_at_ms = ? WHERE subject_id = ? AND state = 'running'",
-            (tx.log_time_ms, self.image),
-        )
-        tx.event("image.deleted", "image", self.image, event_text("image.deleted", name=row["name"]))
+        operations.overtake(tx, self.image, "the image was deleted")
+        tx.event("image.deleted", "image", self.image, event_text("image.deleted", name=row.name))
         return {"image": self.image}
 
 
@@ -262,8 +256,8 @@ class ReportImage(Command, frozen=True, kw_only=True):
         if self.state == "gone":
             tx.execute("DELETE FROM image_gone WHERE id = ? AND node = ?", (self.image, self.node))
             return {"image": self.image}
-        row = tx.one("SELECT * FROM image WHERE id = ?", (self.image,))
-        copy = tx.one("SELECT * FROM image_copy WHERE image = ? AND node = ?", (self.image, self.node))
+        row = find_image(tx, self.image)
+        copy = find_copy(tx, self.image, self.node)
         if row is None or copy is None:
             return {"image": self.image}
         nodes.reject_stale_report(tx, self.node, f"image {self.image}", self.sequence)
@@ -272,16 +266,16 @@ class ReportImage(Command, frozen=True, kw_only=True):
             "UPDATE image_copy SET state = ?, problem_code = ?, problem = ?, at_ms = ? WHERE image = ? AND node = ?",
             ("ready" if is_ready else "wanted", self.problem_code, self.problem, tx.log_time_ms, self.image, self.node),
         )
-        if row["state"] == "pulling":
+        if row.state == "pulling":
             self._finish_pull(tx, row)
-        elif (copy["state"], copy["problem"]) != (self.state, self.problem):
+        elif (copy.state, copy.problem) != (self.state, self.problem):
             node = nodes.node_name(tx, self.node)
             kind = "image.copied" if is_ready else "image.problem"
-            text = event_text(kind, name=row["name"], node=node, why=self.problem)
+            text = event_text(kind, name=row.name, node=node, why=self.problem)
             tx.event(kind, "image", self.image, text)
         return {"image": self.image}
 
-    def _finish_pull(self, tx: Tx, row: Row) -> None:
+    def _finish_pull(self, tx: Tx, row: Image) -> None:
         tx.execute(
             "UPDATE image SET state = ?, problem_code = ?, problem = ?, virtual_bytes = max(virtual_bytes, ?) "
             "WHERE id = ?",
@@ -290,5 +284,5 @@ class ReportImage(Command, frozen=True, kw_only=True):
         if self.state == "failed":
             tx.execute("DELETE FROM image_copy WHERE image = ?", (self.image,))
         operations.finish(tx, self.image, 1, code=self.problem_code, problem=self.problem)
-        text = event_text(f"image.{self.state}", name=row["name"], why=self.problem)
+        text = event_text(f"image.{self.state}", name=row.name, why=self.problem)
         tx.event(f"image.{self.state}", "image", self.image, text)

@@ -1,16 +1,16 @@
 """Queries for images."""
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from girginosvm.core.action import AgentRequest, ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.image import records
 from girginosvm.features.image.responses import Image, ImageCopy, Images, MirrorImages
-from girginosvm.features.image.service import is_iso
 from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 
 _SQL: Final = """
@@ -24,48 +24,60 @@ COLUMNS: Final = {
 }
 
 
+class _ListedImage(records.Image, frozen=True, kw_only=True):
+    """A row of ``_SQL``: an image with the numbers of its linked clones."""
+
+    vms: int
+    retained_disks: int
+
+
+class _ListedCopy(records.Copy, frozen=True, kw_only=True):
+    node_name: str
+
+
 def copies_of(reader: Reader, *images: str) -> dict[str, list[ImageCopy]]:
     """The copies of these images, by image, in order of the nodes' names."""
     by_image: dict[str, list[ImageCopy]] = {image: [] for image in images}
     marks = ", ".join("?" * len(images))
-    for row in reader.all(
-        f"SELECT c.*, ifnull(node.name, c.node) AS name FROM image_copy c LEFT JOIN node ON node.id = c.node "
-        f"WHERE image IN ({marks}) ORDER BY name, c.node, image",
+    for row in reader.load(
+        _ListedCopy,
+        f"SELECT c.*, ifnull(node.name, c.node) AS node_name FROM image_copy c LEFT JOIN node ON node.id = c.node "
+        f"WHERE image IN ({marks}) ORDER BY node_name, c.node, image",
         images,
     ):
-        problem = ErrorInfo(row["problem_code"], row["problem"]) if row["problem_code"] else None
-        by_image[row["image"]].append(ImageCopy(node=row["name"], state=row["state"], problem=problem))
+        problem = ErrorInfo(row.problem_code, row.problem) if row.problem_code else None
+        by_image[row.image].append(ImageCopy(node=row.node_name, state=row.state, problem=problem))
     return by_image
 
 
-def to_response(row: dict[str, Any], copies: list[ImageCopy]) -> Image:
+def to_response(row: _ListedImage, copies: list[ImageCopy]) -> Image:
     """The REST answer for a row of ``_SQL``."""
     return Image(
-        id=row["id"],
-        name=row["name"],
-        version=row["version"],
-        state=row["state"],
-        format=row["format"],
-        signed=bool(row["signed"]),
-        size_bytes=row["size_bytes"],
-        virtual_gb=-(-row["virtual_bytes"] // GIB),
-        min_disk_gb=row["min_disk_gb"],
-        firmware=row["firmware"],
-        sha256=row["sha256"],
-        source=row["source"],
-        problem=ErrorInfo(row["problem_code"], row["problem"]) if row["problem_code"] else None,
+        id=row.id,
+        name=row.name,
+        version=row.version,
+        state=row.state,
+        format=row.format,
+        signed=row.signed,
+        size_bytes=row.size_bytes,
+        virtual_gb=-(-row.virtual_bytes // GIB),
+        min_disk_gb=row.min_disk_gb,
+        firmware=row.firmware,
+        sha256=row.sha256,
+        source=row.source,
+        problem=ErrorInfo(row.problem_code, row.problem) if row.problem_code else None,
         copies=copies,
-        created_at=rfc3339(row["created_at_ms"]),
-        vms=row["vms"],
-        retained_disks=row["retained_disks"],
-        iso=is_iso(row),
+        created_at=rfc3339(row.created_at_ms),
+        vms=row.vms,
+        retained_disks=row.retained_disks,
+        iso=row.is_iso,
     )
 
 
 def find_id(reader: Reader, text: str) -> str | None:
     """Find an image by id or name."""
-    row = reader.one("SELECT id FROM image WHERE id = ? OR name = ?", (text, text))
-    return row["id"] if row else None
+    image = records.find_image(reader, text) or records.find_image_by_name(reader, text)
+    return image.id if image else None
 
 
 @action("GET /v1/images", cli="image list", permission="image.read", summary="List images", response=Images)
@@ -73,9 +85,9 @@ class ListImages(ListQuery, frozen=True, kw_only=True):
     """Images belong to the cluster. Nodes copy them from each other when they need them."""
 
     def fetch(self, reader: Reader) -> Images:
-        rows, cursor = fetch_page(reader, _SQL, COLUMNS, self)
-        copies = copies_of(reader, *(row["id"] for row in rows))
-        return Images([to_response(row, copies[row["id"]]) for row in rows], cursor, reader.applied_index)
+        rows, cursor = load_page(_ListedImage, reader, _SQL, COLUMNS, self)
+        copies = copies_of(reader, *(row.id for row in rows))
+        return Images([to_response(row, copies[row.id]) for row in rows], cursor, reader.applied_index)
 
 
 @action("GET /v1/images/{image}", cli="image show", permission="image.read", summary="Show an image", response=Image)
@@ -86,7 +98,7 @@ class ShowImage(Query, frozen=True, kw_only=True):
     image: Annotated[NameOrId, field("Image, by name or ID.", resource="image")]
 
     def fetch(self, reader: Reader) -> Image:
-        row = reader.one(f"{_SQL} WHERE image.id = ?", (self.image,))
+        row = reader.load_one(_ListedImage, f"{_SQL} WHERE image.id = ?", (self.image,))
         if row is None:
             raise NotFound("image-missing", f"there is no image {self.image}")
         return to_response(row, copies_of(reader, self.image)[self.image])

@@ -12,12 +12,25 @@ from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service
 from girginosvm.features.image.commands import ReportImage
+from girginosvm.features.image.records import Image
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Record
 
 # More downloads at once do not make a slow mirror faster, but one that hangs must not block the others.
 _MAX_PULLS: Final = 2
+
+
+class _DeletedImage(Record, frozen=True, kw_only=True):
+    id: str
+    format: str
+
+
+class _WantedImage(Image, frozen=True, kw_only=True):
+    """An image that this node has to fetch."""
+
+    reported_problem: str  # why the last attempt failed
+    vms: str | None  # the IDs of the VMs that wait for it, separated by spaces
 
 
 class ImageReconciler:
@@ -47,25 +60,28 @@ class ImageReconciler:
         """Run one round. Deletions come first, because they free space."""
         active = queue.active()  # first: the rows of these may be older than the end of their task
         deleted, wanted = await self._context.read(self._load_rows)
-        for row in deleted:
-            if row["id"] not in active:
-                queue.submit(row["id"], partial(self._delete_file, row))
-            elif row["id"] in self._pulling:
-                queue.cancel(row["id"])
-        for row in wanted:
-            self._waiting[row["id"]] = (row["vms"] or "").split()
-            if row["id"] not in active:
-                queue.submit(row["id"], partial(self._fetch, row))
+        for file in deleted:
+            if file.id not in active:
+                queue.submit(file.id, partial(self._delete_file, file))
+            elif file.id in self._pulling:
+                queue.cancel(file.id)
+        for image in wanted:
+            self._waiting[image.id] = (image.vms or "").split()
+            if image.id not in active:
+                queue.submit(image.id, partial(self._fetch, image))
         return None
 
-    async def _delete_file(self, row: Row) -> None:
-        await self._context.host.images.remove(self._context.image_path(service.file_name(row["id"], row["format"])))
-        await self._context.propose(ReportImage(image=row["id"], node=self._context.node, state="gone"))
+    async def _delete_file(self, image: _DeletedImage) -> None:
+        await self._context.host.images.remove(self._context.image_path(service.file_name(image.id, image.format)))
+        await self._context.propose(ReportImage(image=image.id, node=self._context.node, state="gone"))
 
-    def _load_rows(self, reader: Reader) -> tuple[list[Row], list[Row]]:
+    def _load_rows(self, reader: Reader) -> tuple[list[_DeletedImage], list[_WantedImage]]:
         """The deleted images whose files are still here, and the images to fetch."""
-        deleted = reader.all("SELECT * FROM image_gone WHERE node = ? ORDER BY id", (self._context.node,))
-        wanted = reader.all(
+        deleted = reader.load(
+            _DeletedImage, "SELECT * FROM image_gone WHERE node = ? ORDER BY id", (self._context.node,)
+        )
+        wanted = reader.load(
+            _WantedImage,
             "SELECT image.*, c.problem AS reported_problem, "
             "(SELECT group_concat(vm.id, ' ') FROM vm JOIN vm_disk ON vm_disk.vm = vm.id "
             "WHERE vm_disk.image = image.id AND vm.node = c.node) AS vms "
@@ -76,87 +92,87 @@ class ImageReconciler:
         )
         return deleted, wanted
 
-    async def _fetch(self, row: Row) -> None:
-        self._pulling.add(row["id"])
+    async def _fetch(self, image: _WantedImage) -> None:
+        self._pulling.add(image.id)
         try:
             async with self._pulls:
-                await (self._pull(row) if row["state"] == "pulling" else self._copy(row))
+                await (self._pull(image) if image.state == "pulling" else self._copy(image))
         finally:
-            self._pulling.discard(row["id"])
-            for subject in (row["id"], *self._waiting.pop(row["id"], ())):
+            self._pulling.discard(image.id)
+            for subject in (image.id, *self._waiting.pop(image.id, ())):
                 self._context.progress.pop(subject, None)
 
-    async def _pull(self, row: Row) -> None:
+    async def _pull(self, image: Image) -> None:
         """Download a new image. An error ends the operation, and the user can request it again."""
         try:
-            facts = await self._from_source(row)
+            facts = await self._from_source(image)
         except Problem as problem:
-            await self._report(row, problem)
+            await self._report(image, problem)
         else:
-            await self._report(row, None, virtual_bytes=facts.virtual_bytes)
+            await self._report(image, None, virtual_bytes=facts.virtual_bytes)
 
-    async def _copy(self, row: Row) -> None:
+    async def _copy(self, image: _WantedImage) -> None:
         """Get this node's copy of an image from another node, or from the mirror when no node has it any more. An error
         is reported once, and the copy is retried after the queue's pause."""
         try:
-            await self._fetch_from_nodes(row)
+            await self._fetch_from_nodes(image)
         except Problem as problem:
-            if problem.detail[:1000] != row["reported_problem"]:
-                await self._report(row, problem)
+            if problem.detail[:1000] != image.reported_problem:
+                await self._report(image, problem)
             raise
-        await self._report(row, None)
+        await self._report(image, None)
 
-    async def _fetch_from_nodes(self, row: Row) -> ImageFacts:
+    async def _fetch_from_nodes(self, image: Image) -> ImageFacts:
         def nodes_with_copy(reader: Reader) -> list[str]:
             sql = "SELECT node FROM image_copy WHERE image = ? AND node <> ? AND state = 'ready' ORDER BY node"
-            return [copy["node"] for copy in reader.all(sql, (row["id"], self._context.node))]
+            return reader.column(sql, (image.id, self._context.node))
 
-        problem: Problem = Unavailable("image-nowhere", f"no other node has image {row['name']}", retry_after_s=60)
+        problem: Problem = Unavailable("image-nowhere", f"no other node has image {image.name}", retry_after_s=60)
         for node in await self._context.read(nodes_with_copy):
             try:
-                return await self._from_node(row, node)
+                return await self._from_node(image, node)
             except Problem as error:
                 problem = error
-        if row["source"] == service.UPLOADED:
+        if image.source == service.UPLOADED:
             raise problem
-        return await self._from_source(row)
+        return await self._from_source(image)
 
-    async def _from_node(self, row: Row, node: str) -> ImageFacts:
+    async def _from_node(self, image: Image, node: str) -> ImageFacts:
         def on_progress(received: int) -> None:
-            if received > row["size_bytes"]:
-                raise Invalid("image-checksum", f"received more than the expected {row['size_bytes']:,} bytes")
-            self._set_progress(row, received, row["size_bytes"])
+            if received > image.size_bytes:
+                raise Invalid("image-checksum", f"received more than the expected {image.size_bytes:,} bytes")
+            self._set_progress(image, received, image.size_bytes)
 
         async def fetch(target: Path, offset: int) -> None:
-            await self._context.peers.fetch_image(node, row["id"], target, offset, on_progress)
+            await self._context.peers.fetch_image(node, image.id, target, offset, on_progress)
 
-        self._context.log.info("image.copy", image=row["name"], node=node)
+        self._context.log.info("image.copy", image=image.name, node=node)
         return await self._context.host.images.receive(
-            fetch, self._target(row), sha256=row["sha256"], size_bytes=row["size_bytes"]
+            fetch, self._target(image), sha256=image.sha256, size_bytes=image.size_bytes
         )
 
-    async def _from_source(self, row: Row) -> ImageFacts:
-        self._context.log.info("image.pull", image=row["name"], source=row["source"])
+    async def _from_source(self, image: Image) -> ImageFacts:
+        self._context.log.info("image.pull", image=image.name, source=image.source)
         return await self._context.host.images.ensure(
-            row["source"],
-            self._target(row),
-            sha256=row["sha256"],
-            size_bytes=row["size_bytes"],
-            progress=partial(self._set_progress, row),
+            image.source,
+            self._target(image),
+            sha256=image.sha256,
+            size_bytes=image.size_bytes,
+            progress=partial(self._set_progress, image),
         )
 
-    def _target(self, row: Row) -> Path:
-        return self._context.image_path(service.file_name(row["id"], row["format"]))
+    def _target(self, image: Image) -> Path:
+        return self._context.image_path(service.file_name(image.id, image.format))
 
-    def _set_progress(self, row: Row, done: int, total: int) -> None:
+    def _set_progress(self, image: Image, done: int, total: int) -> None:
         """Set the progress of the image, and of the VMs that wait for it."""
-        for subject in (row["id"], *self._waiting.get(row["id"], ())):
+        for subject in (image.id, *self._waiting.get(image.id, ())):
             self._context.progress[subject] = done * 100 // total if total else 0
 
-    async def _report(self, row: Row, problem: Problem | None, *, virtual_bytes: int = 0) -> None:
+    async def _report(self, image: Image, problem: Problem | None, *, virtual_bytes: int = 0) -> None:
         await self._context.propose(
             ReportImage(
-                image=row["id"],
+                image=image.id,
                 node=self._context.node,
                 state="failed" if problem else "ready",
                 virtual_bytes=virtual_bytes,

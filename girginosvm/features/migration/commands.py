@@ -64,7 +64,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     def _move_disks(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
-        pool = get_pool(tx, self.pool)["name"]
+        pool = get_pool(tx, self.pool).name
         if replicas.uses_replicas(tx, self.vm):
             detail = f"cannot move the disks of VM {row.name}: they are replicated on two nodes"
             raise Conflict("replica-exists", detail, hint=f"girginosvm ha unprepare {row.name} ends that")

@@ -49,7 +49,7 @@ def new_disks(db: Reader | Tx, migration: Row, generation: int) -> tuple[NewDisk
     vm = migration["vm"]
     changes_node = migration["source"] != migration["target"]
     devices = replicas.device_paths(db, vm) if changes_node == replicas.uses_replicas(db, vm) else {}
-    pool = storage.get_pool(db, migration["pool"])["path"]
+    pool = storage.get_pool(db, migration["pool"]).path
     disk_format = "raw" if devices else default_format(pool)
     disks = []
     for disk in db.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,)):
@@ -60,6 +60,6 @@ def new_disks(db: Reader | Tx, migration: Row, generation: int) -> tuple[NewDisk
 
 def new_memory_paths(db: Reader | Tx, migration: Row, generation: int) -> dict[str, str]:
     """The files with saved memory after a migration, by snapshot, the oldest first. Named like the disks."""
-    vm, pool = migration["vm"], storage.get_pool(db, migration["pool"])["path"]
+    vm, pool = migration["vm"], storage.get_pool(db, migration["pool"]).path
     rows = (row for row in snapshots_of(db, vm) if row["memory_path"])
     return {row["id"]: f"{pool}/{vm}-{row['id']}-{generation + 1}.memory" for row in rows}

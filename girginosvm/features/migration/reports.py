@@ -131,7 +131,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
             kind, values = "vm.unreplicated", {"node": nodes.node_name(tx, self.node)}
             replicas.remove_replicas(tx, self.vm)
         else:
-            kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, migration["pool"])["name"]}
+            kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, migration["pool"]).name}
         tx.event(kind, "vm", self.vm, event_text(kind, name=name, **values))
 
 

@@ -42,7 +42,7 @@ def placement_request(
             "migration-unsupported",
             f"cannot migrate VM {row.name}: it was adopted, and its disks are outside all storage pools",
         )
-    if pool and default_format(storage.get_pool(db, pool)["path"]) != "qcow2":
+    if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
         require_no_snapshots(db, row, "move to LVM")
     if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
         detail = f"cannot move VM {row.name}: it has new devices that need a restart"
@@ -110,7 +110,7 @@ def start_migration(
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
     disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
     pool = pool or disks[0]["pool"]
-    needs_images = default_format(storage.get_pool(tx, pool)["path"]) == "qcow2"  # elsewhere it gets full copies
+    needs_images = default_format(storage.get_pool(tx, pool).path) == "qcow2"  # elsewhere it gets full copies
     for disk in disks:
         if disk["image"] and not disk["full_copy"] and needs_images:
             images.request_copy(tx, disk["image"], target)

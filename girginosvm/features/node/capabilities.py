@@ -46,10 +46,10 @@ def decode_capabilities(text: str | None) -> NodeCapabilities:
 
 def capabilities_by_node(db: Reader | Tx) -> dict[str, NodeCapabilities]:
     """Those of all nodes."""
-    rows = db.all("SELECT id, capabilities FROM node LEFT JOIN node_capability ON node = id ORDER BY id")
-    return {row["id"]: decode_capabilities(row["capabilities"]) for row in rows}
+    reported = db.mapping("SELECT id, capabilities FROM node LEFT JOIN node_capability ON node = id ORDER BY id")
+    return {node: decode_capabilities(text) for node, text in reported.items()}
 
 
 def idle_huge_bytes(db: Reader | Tx) -> dict[str, int]:
     """The memory in huge pages that no VM uses, by node."""
-    return {row["node"]: row["bytes"] for row in db.all(IDLE_HUGE_PAGES + " ORDER BY c.node")} if db.level > 1 else {}
+    return db.mapping(IDLE_HUGE_PAGES + " ORDER BY c.node") if db.level > 1 else {}

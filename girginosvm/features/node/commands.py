@@ -10,6 +10,7 @@ from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host.host_types import HostFacts
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
+from girginosvm.features.node.records import cordons_of, find_node
 from girginosvm.features.node.service import (
     cordon,
     get_node,
@@ -44,16 +45,16 @@ class ReportNode(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         require_own_node(tx, self.node)
         reject_stale_report(tx, self.node, "node", self.sequence)
-        before = tx.one("SELECT created_index FROM node WHERE id = ?", (self.node,))
-        other = tx.one("SELECT id FROM node WHERE name = ?", (self.name,))
-        if other is not None and other["id"] != self.node:
-            raise Conflict("node-name-taken", f"another node ({other['id']}) already has the name {self.name}")
+        before = find_node(tx, self.node)
+        other = tx.value("SELECT id FROM node WHERE name = ?", (self.name,))
+        if other is not None and other != self.node:
+            raise Conflict("node-name-taken", f"another node ({other}) already has the name {self.name}")
         tx.execute("DELETE FROM node WHERE id = ?", (self.node,))
         facts = self.facts
         tx.insert(
             "node",
             id=self.node,
-            created_index=before["created_index"] if before else tx.index,
+            created_index=before.created_index if before else tx.index,
             name=self.name,
             hostname=facts.hostname,
             cpus=facts.cpus,
@@ -119,8 +120,7 @@ class CordonState(msgspec.Struct, frozen=True):
 
 
 def _cordon_state(tx: Tx, node: str) -> CordonState:
-    rows = tx.all("SELECT holder FROM node_cordon WHERE node = ? ORDER BY holder", (node,))
-    return CordonState(node, [row["holder"] for row in rows])
+    return CordonState(node, [held.holder for held in cordons_of(tx, node)])
 
 
 @action(
@@ -144,10 +144,10 @@ class ReportReachability(Command, frozen=True, kw_only=True):
         before = tx.one("SELECT since_ms FROM node_away WHERE node = ?", (self.node,))
         if self.away and before is None:
             tx.insert("node_away", node=self.node, since_ms=tx.log_time_ms)
-            tx.event("node.away", "node", self.node, event_text("node.away", name=row["name"]))
+            tx.event("node.away", "node", self.node, event_text("node.away", name=row.name))
         elif not self.away and before is not None:
             tx.execute("DELETE FROM node_away WHERE node = ?", (self.node,))
-            tx.event("node.back", "node", self.node, event_text("node.back", name=row["name"]))
+            tx.event("node.back", "node", self.node, event_text("node.back", name=row.name))
         return {"node": self.node}
 
 
@@ -168,7 +168,7 @@ class CordonNode(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> CordonState:
         row = get_node(tx, self.node)
         if cordon(tx, self.node, "person"):
-            tx.event("node.cordoned", "node", self.node, event_text("node.cordoned", name=row["name"]))
+            tx.event("node.cordoned", "node", self.node, event_text("node.cordoned", name=row.name))
         return _cordon_state(tx, self.node)
 
 
@@ -188,7 +188,7 @@ class UncordonNode(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> CordonState:
         row = get_node(tx, self.node)
         if uncordon(tx, self.node, "person"):
-            tx.event("node.uncordoned", "node", self.node, event_text("node.uncordoned", name=row["name"]))
+            tx.event("node.uncordoned", "node", self.node, event_text("node.uncordoned", name=row.name))
         return _cordon_state(tx, self.node)
 
 
@@ -203,9 +203,8 @@ class MaintenanceState(msgspec.Struct, frozen=True):
 
 def _maintenance_state(tx: Tx, node: str, name: str, *, moves: bool = False) -> MaintenanceState:
     """Answers are stored, so that of version 1 never changes."""
-    load = tx.one("SELECT vms FROM node_load WHERE node = ?", (node,))
-    count = load["vms"] if load else 0
-    names = [row["name"] for row in tx.all("SELECT name FROM vm WHERE node = ? ORDER BY name, id LIMIT 100", (node,))]
+    count = tx.value("SELECT vms FROM node_load WHERE node = ?", (node,)) or 0
+    names = tx.column("SELECT name FROM vm WHERE node = ? ORDER BY name, id LIMIT 100", (node,))
     few_names = ", ".join(names[:5]) + (f" and {count - 5} more" if count > 5 else "")
     if tx.version > 1:
         detail = f"the VMs on node {name} are not migrated, and stop when you shut it down: {few_names}"
@@ -240,13 +239,11 @@ class BeginMaintenance(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> MaintenanceState:
         row = get_node(tx, self.node)
         if cordon(tx, self.node, "maintenance"):
-            tx.event(
-                "node.maintenance-begun", "node", self.node, event_text("node.maintenance-begun", name=row["name"])
-            )
+            tx.event("node.maintenance-begun", "node", self.node, event_text("node.maintenance-begun", name=row.name))
         moves = tx.version > 1 and not self.keep_vms and has_other_node(tx, self.node)
         if tx.version > 1:
             move_vms_away(tx, self.node, "maintenance", moves=moves)
-        return _maintenance_state(tx, self.node, row["name"], moves=moves)
+        return _maintenance_state(tx, self.node, row.name, moves=moves)
 
 
 @action(
@@ -266,9 +263,7 @@ class EndMaintenance(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> CordonState:
         row = get_node(tx, self.node)
         if uncordon(tx, self.node, "maintenance"):
-            tx.event(
-                "node.maintenance-ended", "node", self.node, event_text("node.maintenance-ended", name=row["name"])
-            )
+            tx.event("node.maintenance-ended", "node", self.node, event_text("node.maintenance-ended", name=row.name))
         return _cordon_state(tx, self.node)
 
 
@@ -298,11 +293,11 @@ class SetFailureDomain(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_node(tx, self.node)
-        before = tx.one("SELECT domain FROM node_domain WHERE node = ?", (self.node,))
-        if (before["domain"] if before else "") != self.domain:
+        before = tx.value("SELECT domain FROM node_domain WHERE node = ?", (self.node,)) or ""
+        if before != self.domain:
             tx.execute("DELETE FROM node_domain WHERE node = ?", (self.node,))
             if self.domain:
                 tx.insert("node_domain", node=self.node, domain=self.domain)
             code = "node.located" if self.domain else "node.located.none"
-            tx.event("node.located", "node", self.node, event_text(code, name=row["name"], domain=self.domain))
+            tx.event("node.located", "node", self.node, event_text(code, name=row.name, domain=self.domain))
         return {"node": self.node, "domain": self.domain}

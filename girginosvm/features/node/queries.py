@@ -1,7 +1,7 @@
 """Queries for nodes."""
 
 import re
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -11,12 +11,13 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import parse_message, shown_text
+from girginosvm.features.node import records
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
 from girginosvm.features.node.service import UNRESPONSIVE_SQL, stale_nodes
 from girginosvm.features.processor.overview import host_level, level_name
 from girginosvm.features.processor.service import host_processor
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 
 _SQL: Final = f"""
@@ -48,49 +49,61 @@ COLUMNS: Final = {
 _SHOWN_STATE: Final = re.compile(r"(\bstate\s*!?=\s*)unreachable\b", re.IGNORECASE)
 
 
+class _ListedNode(records.Node, frozen=True, kw_only=True):
+    """A row of ``_SQL``: a node with its state, load and release."""
+
+    state: str
+    domain: str
+    vms: int
+    vcpus: int
+    used_bytes: int
+    release: str
+    level: int
+
+
 def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
     """The cordons of these nodes, by node."""
     by_node: dict[str, list[Cordon]] = {node: [] for node in nodes}
     marks = ", ".join("?" * len(nodes))
-    for row in reader.all(f"SELECT * FROM node_cordon WHERE node IN ({marks}) ORDER BY node, holder", nodes):
-        by_node[row["node"]].append(
-            Cordon(holder=row["holder"], by=row["actor"], why=row["why"], since=rfc3339(row["at_ms"]))
-        )
+    for row in reader.load(
+        records.Cordon, f"SELECT * FROM node_cordon WHERE node IN ({marks}) ORDER BY node, holder", nodes
+    ):
+        by_node[row.node].append(Cordon(holder=row.holder, by=row.actor, why=row.reason, since=rfc3339(row.at_ms)))
     return by_node
 
 
-def to_response(row: dict[str, Any], cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
+def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
     """The REST answer for a row of ``_SQL``. ``heard``: the row is current."""
-    acceleration_message = parse_message(row["acceleration_reason"], "acceleration")
+    acceleration_message = parse_message(row.acceleration_reason, "acceleration")
     return Node(
-        id=row["id"],
-        name=row["name"],
-        state=row["state"],
+        id=row.id,
+        name=row.name,
+        state=row.state,
         cordons=cordons,
-        domain=row["domain"],
-        hostname=row["hostname"],
-        cpus=row["cpus"],
-        cpu_model=row["cpu_model"],
+        domain=row.domain,
+        hostname=row.hostname,
+        cpus=row.cpus,
+        cpu_model=row.cpu_model,
         cpu_vendor=processor.vendor if processor else "",
         cpu_level=level_name(host_level(processor)) if processor else "",
-        memory_mb=row["memory_bytes"] // MIB,
-        memory_used_mb=row["used_bytes"] // MIB,
-        memory_reserve_mb=row["reserve_bytes"] // MIB,
-        vcpus=row["vcpus"],
-        vms=row["vms"],
-        kernel=row["kernel"],
-        os=row["os"],
-        libvirt=row["libvirt"],
-        qemu=row["qemu"],
-        acceleration=row["acceleration"],
-        acceleration_reason=shown_text(row["acceleration_reason"], acceleration_message),
+        memory_mb=row.memory_bytes // MIB,
+        memory_used_mb=row.used_bytes // MIB,
+        memory_reserve_mb=row.reserve_bytes // MIB,
+        vcpus=row.vcpus,
+        vms=row.vms,
+        kernel=row.kernel,
+        os=row.os,
+        libvirt=row.libvirt,
+        qemu=row.qemu,
+        acceleration=row.acceleration,
+        acceleration_reason=shown_text(row.acceleration_reason, acceleration_message),
         acceleration_said=acceleration_message,
-        firmwares=msgspec.json.decode(row["firmwares"]),
-        addresses=msgspec.json.decode(row["addresses"]),
-        release=row["release"],
-        level=row["level"],
+        firmwares=msgspec.json.decode(row.firmwares),
+        addresses=msgspec.json.decode(row.addresses),
+        release=row.release,
+        level=row.level,
         heard=heard,
-        seen_at=rfc3339(row["reported_at_ms"]),
+        seen_at=rfc3339(row.reported_at_ms),
     )
 
 
@@ -101,9 +114,8 @@ def _json_list(texts: frozenset[str]) -> str:
 def find_id(reader: Reader, text: str) -> str | None:
     """Find a node by id or name, which may be followed by a domain: ``node-b.local``. A node that is joining has
     not reported itself yet, and is found by its id only."""
-    row = reader.one("SELECT id FROM node WHERE id = ? OR name = ?", (text, text.partition(".")[0]))
-    row = row or reader.one("SELECT id FROM member WHERE id = ? AND witness = 0", (text,))
-    return row["id"] if row else None
+    node: str | None = reader.value("SELECT id FROM node WHERE id = ? OR name = ?", (text, text.partition(".")[0]))
+    return node or reader.value("SELECT id FROM member WHERE id = ? AND witness = 0", (text,))
 
 
 @action("GET /v1/nodes", cli="node list", permission="node.read", summary="List nodes", response=Nodes)
@@ -113,11 +125,10 @@ class ListNodes(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Nodes:
         stale = stale_nodes(reader)
         request = msgspec.structs.replace(self, filter=_SHOWN_STATE.sub(r"\1silent", self.filter))
-        rows, cursor = fetch_page(reader, _SQL, COLUMNS, request, sql_params=(_json_list(stale),))
-        cordons = cordons_of(reader, *(row["id"] for row in rows))
+        rows, cursor = load_page(_ListedNode, reader, _SQL, COLUMNS, request, sql_params=(_json_list(stale),))
+        cordons = cordons_of(reader, *(row.id for row in rows))
         items = [
-            to_response(row, cordons[row["id"]], host_processor(reader, row["id"]), heard=row["id"] not in stale)
-            for row in rows
+            to_response(row, cordons[row.id], host_processor(reader, row.id), heard=row.id not in stale) for row in rows
         ]
         return Nodes(items, cursor, reader.applied_index)
 
@@ -131,7 +142,7 @@ class ShowNode(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Node:
         stale = stale_nodes(reader)
-        row = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (_json_list(stale), self.node))
+        row = reader.load_one(_ListedNode, f"SELECT * FROM ({_SQL}) WHERE id = ?", (_json_list(stale), self.node))
         if row is None:
             raise NotFound("node-missing", f"node {self.node} does not exist")
         cordons = cordons_of(reader, self.node)[self.node]

@@ -63,8 +63,7 @@ class NodeReconciler:
 
 
 def _has_other_nodes(reader: Reader) -> bool:
-    row = reader.one("SELECT count(*) AS nodes FROM node")
-    return row is not None and row["nodes"] > 1
+    return bool(reader.value("SELECT count(*) > 1 FROM node"))
 
 
 def with_settings(host: HostCapabilities, settings: Settings) -> NodeCapabilities:

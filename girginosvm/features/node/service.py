@@ -29,9 +29,10 @@ from girginosvm.features.node.placement import (
     main_reason,
 )
 from girginosvm.features.node.placement_types import GroupMembers, PlacementRequest, PlacementResult, PoolSpace
+from girginosvm.features.node.records import Cordon, Node, find_node
 from girginosvm.features.operation import service as operations
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
 _TEXT_LIST = msgspec.json.Decoder(tuple[str, ...])
@@ -44,67 +45,68 @@ UNRESPONSIVE_SQL: Final = f"""((SELECT count(*) FROM node) > 1 AND (
 
 def addresses(reader: Reader, node: str) -> tuple[str, ...]:
     """The IP addresses that a node has reported; none before its first report."""
-    row = reader.one("SELECT addresses FROM node WHERE id = ?", (node,))
-    return _TEXT_LIST.decode(row["addresses"]) if row else ()
+    row = find_node(reader, node)
+    return _TEXT_LIST.decode(row.addresses) if row else ()
 
 
 def failure_domains(reader: Reader) -> dict[str, str]:
     """The failure domain of each node, by id; empty for a node without one."""
-    rows = reader.all("SELECT id, domain FROM node LEFT JOIN node_domain ON node = id ORDER BY id")
-    return {row["id"]: row["domain"] or "" for row in rows}
+    return reader.mapping("SELECT id, ifnull(domain, '') FROM node LEFT JOIN node_domain ON node = id ORDER BY id")
 
 
-def node_name(db: Reader | Tx, node: str) -> str:
+def node_name(db: Database, node: str) -> str:
     """The name of a node, or its id before its first report."""
-    row = db.one("SELECT name FROM node WHERE id = ?", (node,))
-    return str(row["name"]) if row else node
+    return db.value("SELECT name FROM node WHERE id = ?", (node,)) or node
+
+
+def node_names(db: Database) -> dict[str, str]:
+    """Return the names of all nodes by their IDs."""
+    return db.mapping("SELECT id, name FROM node ORDER BY id")
 
 
 def unresponsive_nodes(reader: Reader) -> tuple[str, ...]:
     """The names of unresponsive nodes (``UNRESPONSIVE_SQL``)."""
-    return tuple(row["name"] for row in reader.all(f"SELECT name FROM node WHERE {UNRESPONSIVE_SQL} ORDER BY name"))
+    return tuple(reader.column(f"SELECT name FROM node WHERE {UNRESPONSIVE_SQL} ORDER BY name"))
 
 
 def stale_nodes(reader: Reader) -> frozenset[str]:
     """The nodes for which the answering node has only the last known state."""
     local_node, is_cut_off = reader.viewpoint
+    unresponsive = reader.mapping(f"SELECT id, {UNRESPONSIVE_SQL} AS is_unresponsive FROM node ORDER BY id")
     return frozenset(
-        row["id"]
-        for row in reader.all(f"SELECT id, {UNRESPONSIVE_SQL} AS is_unresponsive FROM node ORDER BY id")
+        node
+        for node, is_unresponsive in unresponsive.items()
         if not is_state_current(
-            is_local=row["id"] == local_node, is_unresponsive=bool(row["is_unresponsive"]), is_cut_off=is_cut_off
+            is_local=node == local_node, is_unresponsive=bool(is_unresponsive), is_cut_off=is_cut_off
         )
     )
 
 
 def unreachable_nodes(reader: Reader) -> frozenset[str]:
     """The nodes that the leader cannot reach."""
-    return frozenset(row["node"] for row in reader.all("SELECT node FROM node_away ORDER BY node"))
+    return frozenset(reader.column("SELECT node FROM node_away ORDER BY node"))
 
 
 def unreachable_name(tx: Tx, node: str) -> str:
     """The name of a node if the leader cannot reach it, else empty. The node that sent the request is reachable."""
-    row = tx.one("SELECT name FROM node JOIN node_away ON node_away.node = node.id WHERE node.id = ?", (node,))
-    return str(row["name"]) if row and node != tx.node else ""
+    name = tx.value("SELECT name FROM node JOIN node_away ON node_away.node = node.id WHERE node.id = ?", (node,))
+    return name if name and node != tx.node else ""
 
 
 def unreachable_since_ms(tx: Tx, node: str) -> int:
     """The log time since which the leader cannot reach a node; that of this entry if it can."""
-    row = tx.one("SELECT since_ms FROM node_away WHERE node = ?", (node,))
-    return int(row["since_ms"]) if row else tx.log_time_ms
+    since_ms: int | None = tx.value("SELECT since_ms FROM node_away WHERE node = ?", (node,))
+    return tx.log_time_ms if since_ms is None else since_ms
 
 
 def vm_names_on(db: Reader | Tx, node: str) -> tuple[str, ...]:
     """The names of the VMs on a node."""
-    return tuple(row["name"] for row in db.all("SELECT name FROM vm WHERE node = ? ORDER BY name, id", (node,)))
+    return tuple(db.column("SELECT name FROM vm WHERE node = ? ORDER BY name, id", (node,)))
 
 
 def vm_counts(reader: Reader) -> dict[str, int]:
     """The number of VMs on each node that has some, by node id."""
-    return {
-        row["node"]: row["vms"]
-        for row in reader.all("SELECT node, count(*) AS vms FROM vm GROUP BY node ORDER BY node")
-    }
+    return reader.mapping("SELECT node, count(*) FROM vm GROUP BY node ORDER BY node")
 
 
 def node_releases(db: Reader | Tx) -> tuple[feature_levels.NodeRelease, ...]:
@@ -119,14 +121,17 @@ def node_releases(db: Reader | Tx) -> tuple[feature_levels.NodeRelease, ...]:
     return tuple(feature_levels.NodeRelease(**row) for row in rows)
 
 
+class _Release(Record, frozen=True, kw_only=True):
+    release: str
+    level: int
+
+
 def record_release(tx: Tx, node: str, release: str, level: int) -> None:
     """Store the release that a node runs. A change is an event."""
-    before = tx.one("SELECT release, level FROM node_release WHERE node = ?", (node,))
+    before = tx.load_one(_Release, "SELECT release, level FROM node_release WHERE node = ?", (node,))
     tx.execute("INSERT OR REPLACE INTO node_release VALUES (?, ?, ?, ?)", (node, release, level, tx.log_time_ms))
-    if before is not None and (before["release"], before["level"]) != (release, level):
-        text = event_text(
-            "node.release", name=node_name(tx, node), release=release, level=level, before=before["release"]
-        )
+    if before is not None and (before.release, before.level) != (release, level):
+        text = event_text("node.release", name=node_name(tx, node), release=release, level=level, before=before.release)
         tx.event("node.release", "node", node, text, release=release, level=level)
 
 
@@ -146,9 +151,9 @@ def reject_stale_report(tx: Tx, node: str, subject: str, sequence: int) -> None:
     number 0 are not checked."""
     if not sequence:
         return
-    last = tx.one("SELECT sequence FROM report WHERE node = ? AND subject = ?", (node, subject))
-    if last is not None and last["sequence"] >= sequence:
-        detail = f"node {node} has already sent report {last['sequence']} about {subject}; this is report {sequence}"
+    last = tx.value("SELECT sequence FROM report WHERE node = ? AND subject = ?", (node, subject))
+    if last is not None and last >= sequence:
+        detail = f"node {node} has already sent report {last} about {subject}; this is report {sequence}"
         raise PreconditionFailed("report-late", detail)
     tx.execute("INSERT OR REPLACE INTO report VALUES (?, ?, ?)", (node, subject, sequence))
 
@@ -158,9 +163,9 @@ def delete_report_numbers(tx: Tx, subject: str) -> None:
     tx.execute("DELETE FROM report WHERE subject = ?", (subject,))
 
 
-def get_node(tx: Tx, node: str) -> Row:
+def get_node(db: Database, node: str) -> Node:
     """The row of a node. Raises NotFound ``node-missing``."""
-    row = tx.one("SELECT * FROM node WHERE id = ?", (node,))
+    row = find_node(db, node)
     if row is None:
         raise NotFound("node-missing", f"node {node} does not exist")
     return row
@@ -266,8 +271,8 @@ def preview_placement(
 
     ``extra_memory`` has the bytes that other VMs will take on each node before this one."""
     # A single node sends no heartbeats, and it is the one that answers.
-    rows = reader.all("SELECT id FROM node ORDER BY id LIMIT 2")
-    local_node = rows[0]["id"] if len(rows) == 1 else ""
+    nodes = reader.column("SELECT id FROM node ORDER BY id LIMIT 2")
+    local_node = nodes[0] if len(nodes) == 1 else ""
     candidates = tuple(
         msgspec.structs.replace(node, provisioned_bytes=node.provisioned_bytes + extra_memory.get(node.id, 0))
         for node in _candidates(reader, local_node, pools, group_members)
@@ -275,48 +280,65 @@ def preview_placement(
     return choose_node(request, candidates)
 
 
+class _NodeWithLoad(Record, frozen=True, kw_only=True):
+    id: str
+    name: str
+    domain: str
+    memory_bytes: int
+    reserve_bytes: int
+    booked_bytes: int
+    firmwares: str
+    reported_at_ms: int
+    unreachable_since_ms: int | None
+
+
+def _unschedulable_nodes(db: Database) -> dict[str, PlacementMessage]:
+    """Return the nodes that get no new VMs, each with the most important reason."""
+    cordons = db.load(Cordon, "SELECT * FROM node_cordon ORDER BY node, holder DESC")
+    reasons = {cordon.node: _cordon_reason(cordon) for cordon in cordons}
+    members = db.mapping("SELECT id, witness FROM member WHERE witness OR state <> 'member' ORDER BY id")
+    reasons |= {node: PlacementMessage("witness" if is_witness else "joining") for node, is_witness in members.items()}
+    return reasons | {node: PlacementMessage("gone") for node in db.column("SELECT id FROM member_gone ORDER BY id")}
+
+
 def _candidates(
     db: Reader | Tx, local_node: str, pools: Mapping[str, PoolSpace], group_members: Mapping[str, GroupMembers]
 ) -> tuple[Candidate, ...]:
-    unschedulable = {
-        row["node"]: _cordon_reason(row) for row in db.all("SELECT * FROM node_cordon ORDER BY node, holder DESC")
-    }
-    for row in db.all("SELECT id, state, witness FROM member ORDER BY id"):
-        if row["witness"] or row["state"] != "member":
-            unschedulable[row["id"]] = PlacementMessage("witness" if row["witness"] else "joining")
-    unschedulable |= {row["id"]: PlacementMessage("gone") for row in db.all("SELECT id FROM member_gone ORDER BY id")}
-    rows = db.all(
+    unschedulable = _unschedulable_nodes(db)
+    rows = db.load(
+        _NodeWithLoad,
         "SELECT id, name, node.memory_bytes, reserve_bytes, firmwares, reported_at_ms, "
-        "ifnull(load.memory_bytes, 0) AS booked_bytes, ifnull(node_domain.domain, '') AS domain, since_ms FROM node "
+        "ifnull(load.memory_bytes, 0) AS booked_bytes, ifnull(node_domain.domain, '') AS domain, "
+        "since_ms AS unreachable_since_ms FROM node "
         "LEFT JOIN node_load load ON load.node = node.id LEFT JOIN node_domain ON node_domain.node = node.id "
-        "LEFT JOIN node_away ON node_away.node = node.id ORDER BY node.id"
+        "LEFT JOIN node_away ON node_away.node = node.id ORDER BY node.id",
     )
     no_members, idle_huge = GroupMembers(), idle_huge_bytes(db)
     return tuple(
         Candidate(
-            id=row["id"],
-            name=row["name"],
-            domain=row["domain"],
-            memory_bytes=row["memory_bytes"],
-            reserve_bytes=row["reserve_bytes"],
-            provisioned_bytes=row["booked_bytes"],
-            idle_huge_bytes=idle_huge.get(row["id"], 0),
-            firmwares=_TEXT_LIST.decode(row["firmwares"]),
-            unschedulable=unschedulable.get(row["id"]),
+            id=row.id,
+            name=row.name,
+            domain=row.domain,
+            memory_bytes=row.memory_bytes,
+            reserve_bytes=row.reserve_bytes,
+            provisioned_bytes=row.booked_bytes,
+            idle_huge_bytes=idle_huge.get(row.id, 0),
+            firmwares=_TEXT_LIST.decode(row.firmwares),
+            unschedulable=unschedulable.get(row.id),
             unreachable_ms=-1
-            if row["since_ms"] is None or row["id"] == local_node
-            else db.log_time_ms - row["since_ms"],
-            report_age_ms=0 if row["id"] == local_node else db.log_time_ms - row["reported_at_ms"],
-            pool=pools.get(row["id"]),
-            group_members=group_members.get(row["id"], no_members),
+            if row.unreachable_since_ms is None or row.id == local_node
+            else db.log_time_ms - row.unreachable_since_ms,
+            report_age_ms=0 if row.id == local_node else db.log_time_ms - row.reported_at_ms,
+            pool=pools.get(row.id),
+            group_members=group_members.get(row.id, no_members),
         )
         for row in rows
     )
 
 
-def _cordon_reason(row: Row) -> PlacementMessage:
-    code = {"maintenance": "maintenance", "drain": "drained"}.get(row["holder"], "cordoned")
-    return PlacementMessage(f"{code}-why", {"why": row["why"]}) if row["why"] else PlacementMessage(code)
+def _cordon_reason(row: Cordon) -> PlacementMessage:
+    code = {"maintenance": "maintenance", "drain": "drained"}.get(row.holder, "cordoned")
+    return PlacementMessage(f"{code}-why", {"why": row.reason}) if row.reason else PlacementMessage(code)
 
 
 def _placement_error(result: PlacementResult) -> Problem:

@@ -37,11 +37,7 @@ def start(
     prevents: a second ``vm.stop`` does not end the first one, and ``vm.start`` does not end the creation of the VM.
     """
     kept_kinds = () if tx.version == 1 else (kind,) if kind == "vm.destroy" else (kind, "vm.create", "vm.adopt")
-    tx.execute(
-        "UPDATE operation SET state = 'failed', problem_code = 'overtaken', problem = ?, finished_at_ms = ? "
-        f"WHERE subject_id = ? AND state = 'running' AND kind NOT IN ({', '.join('?' * len(kept_kinds))})",
-        (f"overtaken by a later request: {kind}", tx.log_time_ms, subject_id, *kept_kinds),
-    )
+    overtake(tx, subject_id, f"overtaken by a later request: {kind}", kept_kinds=kept_kinds)
     operation = tx.new_id()
     tx.insert(
         "operation",
@@ -61,6 +57,15 @@ def start(
         created_at_ms=tx.log_time_ms,
     )
     return operation
+
+
+def overtake(tx: Tx, subject_id: str, problem: str, *, kept_kinds: tuple[str, ...] = ()) -> None:
+    """Fail the running operations of an object that a later request prevents: all but those of ``kept_kinds``."""
+    tx.execute(
+        "UPDATE operation SET state = 'failed', problem_code = 'overtaken', problem = ?, finished_at_ms = ? "
+        f"WHERE subject_id = ? AND state = 'running' AND kind NOT IN ({', '.join('?' * len(kept_kinds))})",
+        (problem, tx.log_time_ms, subject_id, *kept_kinds),
+    )
 
 
 def requested_at_ms(tx: Tx, subject_id: str, generation: int) -> int:

@@ -77,7 +77,7 @@ class ReportProcessor(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        name, before = nodes.get_node(tx, self.node)["name"], service.host_processor(tx, self.node)
+        name, before = nodes.get_node(tx, self.node).name, service.host_processor(tx, self.node)
         nodes.reject_stale_report(tx, self.node, "processor", self.sequence)
         encoded = msgspec.json.encode(self.processor).decode()
         tx.execute("INSERT OR REPLACE INTO node_processor VALUES (?, ?)", (self.node, encoded))

@@ -116,7 +116,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
         detail = f"cannot save the memory of VM {vm.name}: it has changes that need a restart"
         raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
     available_bytes = require_space(tx, vm.node, disks[0]["pool"], vm.memory_bytes if memory else 0)
-    snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0]["pool"])["path"]
+    snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0]["pool"]).path
     memory_path = f"{directory}/{vm.id}-{snapshot}.memory" if memory else ""
     return CreateSnapshotTask(
         id=snapshot, name=name, note=note, memory_path=memory_path, available_bytes=available_bytes

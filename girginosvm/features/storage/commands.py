@@ -9,8 +9,15 @@ from girginosvm.core.host import pool_paths
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.storage.records import (
+    Pool,
+    RetainedDisk,
+    find_pool,
+    find_pool_by_name,
+    find_retained_disk,
+    find_retained_disk_at,
+)
 from girginosvm.features.storage.service import get_pool
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 # Without a dot or hyphen at the beginning, which LVM allows only in part.
@@ -85,13 +92,13 @@ class AddPool(Command, frozen=True, kw_only=True):
             detail = f"invalid path {path}: it must not contain . or .."
             raise Invalid("path-odd", detail, errors=(FieldError("/path", detail),))
         if tx.version == 1:  # at that time each pool had a directory of its own, and any directory was allowed
-            existing = tx.one("SELECT * FROM pool WHERE name = ? OR path = ? ORDER BY id", (self.name, path))
+            existing = tx.load_one(Pool, "SELECT * FROM pool WHERE name = ? OR path = ? ORDER BY id", (self.name, path))
         else:
             if tx.actor.kind != "node":  # a node that joins imports the pools of its VMs, wherever they are
                 self.check_path()
-            existing = tx.one("SELECT * FROM pool WHERE name = ? ORDER BY id", (self.name,))
+            existing = find_pool_by_name(tx, self.name)
         if existing is not None:
-            raise Conflict("pool-exists", f"storage pool {existing['name']} already exists, at {existing['path']}")
+            raise Conflict("pool-exists", f"storage pool {existing.name} already exists, at {existing.path}")
         pool = tx.new_id()
         tx.insert(
             "pool",
@@ -128,32 +135,30 @@ class RemovePool(Command, frozen=True, kw_only=True):
         row = get_pool(tx, self.pool)
         used = tx.one("SELECT count(*) AS n FROM vm_disk WHERE pool = ?", (self.pool,))
         if used and used["n"]:
-            raise InUse(
-                "pool-in-use", f"cannot remove storage pool {row['name']}: disks of VMs are in it ({used['n']})"
-            )
+            raise InUse("pool-in-use", f"cannot remove storage pool {row.name}: disks of VMs are in it ({used['n']})")
         retained = tx.one("SELECT count(*) AS n FROM disk_kept WHERE pool = ?", (self.pool,))
         if retained and retained["n"]:
             raise InUse(
                 "pool-in-use",
-                f"cannot remove storage pool {row['name']}: retained disks are in it ({retained['n']})",
+                f"cannot remove storage pool {row.name}: retained disks are in it ({retained['n']})",
                 hint="girginosvm storage disk list shows them; storage disk delete deletes one",
             )
         tx.execute("DELETE FROM pool WHERE id = ?", (self.pool,))
         tx.execute("DELETE FROM pool_found WHERE pool = ?", (self.pool,))
         nodes.delete_report_numbers(tx, f"pool {self.pool}")
-        tx.event("pool.removed", "pool", self.pool, event_text("pool.removed", name=row["name"]))
+        tx.event("pool.removed", "pool", self.pool, event_text("pool.removed", name=row.name))
         return {"pool": self.pool}
 
 
-def _get_retained_disk(tx: Tx, disk: str) -> Row:
+def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
     """The row of a retained disk. Raises Conflict when it is being deleted."""
-    row = tx.one("SELECT * FROM disk_kept WHERE id = ?", (disk,))
+    row = find_retained_disk(tx, disk)
     if row is None:
         raise NotFound(
             "disk-missing", f"there is no retained disk {disk}", hint="girginosvm storage disk list shows all"
         )
-    if row.get("deleting"):
-        raise Conflict("disk-deleting", f"{row['path']} is already being deleted on {nodes.node_name(tx, row['node'])}")
+    if row.deleting:
+        raise Conflict("disk-deleting", f"{row.path} is already being deleted on {nodes.node_name(tx, row.node)}")
     return row
 
 
@@ -176,11 +181,9 @@ class ForgetDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = _get_retained_disk(tx, self.disk)
         tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
-        tx.event(
-            "disk.forgotten", "disk", self.disk, event_text("disk.forgotten", path=row["path"], name=row["vm_name"])
-        )
-        result = {"disk": self.disk, "path": row["path"]}
-        return result if tx.version == 1 else {**result, "node": nodes.node_name(tx, row["node"]), "file": "kept"}
+        tx.event("disk.forgotten", "disk", self.disk, event_text("disk.forgotten", path=row.path, name=row.vm_name))
+        result = {"disk": self.disk, "path": row.path}
+        return result if tx.version == 1 else {**result, "node": nodes.node_name(tx, row.node), "file": "kept"}
 
 
 @action(
@@ -203,30 +206,30 @@ class DeleteDisk(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = _get_retained_disk(tx, self.disk)
-        if not row["pool"]:
+        if not row.pool:
             raise SafetyCheckFailed(
                 "disk-outside-pools",
-                f"cannot delete {row['path']}: it belonged to an adopted VM and is outside all storage pools",
+                f"cannot delete {row.path}: it belonged to an adopted VM and is outside all storage pools",
                 hint="remove it from the list (girginosvm storage disk forget), then delete the file by hand",
             )
-        users = tx.all(
+        users = tx.column(
             "SELECT vm.name FROM vm JOIN vm_disk ON vm_disk.vm = vm.id WHERE path = ? AND node = ? ORDER BY vm.id",
-            (row["path"], row["node"]),
+            (row.path, row.node),
         )
         if users:
-            raise InUse("disk-taken", f"cannot delete {row['path']}: VM {users[0]['name']} uses it")
+            raise InUse("disk-taken", f"cannot delete {row.path}: VM {users[0]} uses it")
         tx.execute("UPDATE disk_kept SET deleting = 1 WHERE id = ?", (self.disk,))
         operation = operations.start(
             tx,
             kind="disk.delete",
             resource="disk",
             subject_id=self.disk,
-            name=row["path"],
-            node=row["node"],
+            name=row.path,
+            node=row.node,
             generation=1,
         )
-        node = nodes.node_name(tx, row["node"])
-        return {"disk": self.disk, "path": row["path"], "node": node, "file": "deleted", "operation": operation}
+        node = nodes.node_name(tx, row.node)
+        return {"disk": self.disk, "path": row.path, "node": node, "file": "deleted", "operation": operation}
 
 
 @action(
@@ -255,16 +258,16 @@ class ImportDisk(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        if tx.one("SELECT 1 FROM disk_kept WHERE node = ? AND path = ?", (self.node, self.path)):
+        if find_retained_disk_at(tx, self.node, self.path):
             raise Conflict("disk-brought", f"{self.path} is already in the list of retained disks")
-        pool = tx.one("SELECT id FROM pool WHERE name = ?", (self.pool,)) if self.pool else None
+        pool = find_pool_by_name(tx, self.pool) if self.pool else None
         disk = tx.new_id()
         tx.insert(
             "disk_kept",
             id=disk,
             created_index=tx.index,
             path=self.path,
-            pool=pool["id"] if pool else "",
+            pool=pool.id if pool else "",
             node=self.node,
             size_bytes=self.size_bytes,
             image=self.image,
@@ -292,16 +295,14 @@ class ReportDisk(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        row = tx.one("SELECT * FROM disk_kept WHERE id = ?", (self.disk,))
-        if row is None or row["node"] != self.node or not row["deleting"]:
+        row = find_retained_disk(tx, self.disk)
+        if row is None or row.node != self.node or not row.deleting:
             return {"disk": self.disk}
         if self.problem_code:
             tx.execute("UPDATE disk_kept SET deleting = 0 WHERE id = ?", (self.disk,))
         else:
             tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
-            tx.event(
-                "disk.deleted", "disk", self.disk, event_text("disk.deleted", path=row["path"], name=row["vm_name"])
-            )
+            tx.event("disk.deleted", "disk", self.disk, event_text("disk.deleted", path=row.path, name=row.vm_name))
         operations.finish(tx, self.disk, 1, code=self.problem_code, problem=self.problem)
         return {"disk": self.disk}
 
@@ -327,7 +328,7 @@ class ReportPool(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        if tx.one("SELECT 1 FROM pool WHERE id = ?", (self.pool,)) is None:
+        if find_pool(tx, self.pool) is None:
             return {"pool": self.pool}
         nodes.reject_stale_report(tx, self.node, f"pool {self.pool}", self.sequence)
         tx.execute(

@@ -1,15 +1,18 @@
 """Queries for storage pools and retained disks."""
 
-from typing import Any, Final
+from typing import Final
 
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.node.service import node_names
+from girginosvm.features.storage import records
 from girginosvm.features.storage.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
 from girginosvm.features.storage.service import pool_capacity
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 
 _SQL: Final = """
 SELECT pool.*, CASE WHEN path LIKE '/dev/%/%' THEN 'lvm-thin' WHEN path LIKE '/dev/%' THEN 'lvm' ELSE 'directory' END
@@ -23,23 +26,43 @@ FROM pool"""
 COLUMNS: Final = {name: name for name in ("id", "name", "kind", "path", "capacity_bytes", "free_bytes", "booked_bytes")}
 
 
+class _ListedPool(records.Pool, frozen=True, kw_only=True):
+    """A row of ``_SQL``: a pool with its sizes and problems on all nodes together."""
+
+    kind: str
+    capacity_bytes: int
+    free_bytes: int
+    booked_bytes: int
+    problem: str
+
+
+class _ReportedSpace(Record, frozen=True, kw_only=True):
+    pool: str
+    node_name: str
+    capacity_bytes: int
+    free_bytes: int
+    booked_bytes: int
+    problem: str
+
+
 def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
     """The space of these pools on each node, by pool, in order of the nodes' names."""
     by_pool: dict[str, list[PoolOnNode]] = {pool: [] for pool in pools}
     marks = ", ".join("?" * len(pools))
-    for row in reader.all(
-        f"SELECT f.*, ifnull(node.name, f.node) AS name, ifnull(booked_bytes, 0) AS booked FROM pool_found f "
-        f"LEFT JOIN node ON node.id = f.node LEFT JOIN pool_load l ON l.pool = f.pool AND l.node = f.node "
-        f"WHERE f.pool IN ({marks}) ORDER BY name, f.node, f.pool",
+    for row in reader.load(
+        _ReportedSpace,
+        "SELECT f.*, ifnull(node.name, f.node) AS node_name, ifnull(booked_bytes, 0) AS booked_bytes FROM pool_found f "
+        "LEFT JOIN node ON node.id = f.node LEFT JOIN pool_load l ON l.pool = f.pool AND l.node = f.node "
+        f"WHERE f.pool IN ({marks}) ORDER BY node_name, f.node, f.pool",
         pools,
     ):
-        by_pool[row["pool"]].append(
+        by_pool[row.pool].append(
             PoolOnNode(
-                node=row["name"],
-                capacity_bytes=row["capacity_bytes"],
-                free_bytes=row["free_bytes"],
-                booked_bytes=row["booked"],
-                problem=row["problem"],
+                node=row.node_name,
+                capacity_bytes=row.capacity_bytes,
+                free_bytes=row.free_bytes,
+                booked_bytes=row.booked_bytes,
+                problem=row.problem,
             )
         )
     return by_pool
@@ -47,24 +70,24 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
 
 def available_bytes_by_node(reader: Reader, pool: str) -> dict[str, int]:
     """The space that new disks can still have in a pool, by the node's name."""
-    names = {row["id"]: row["name"] for row in reader.all("SELECT id, name FROM node ORDER BY id")}
+    names = node_names(reader)
     spaces = {names.get(node, node): space for node, space in pool_capacity(reader, pool).nodes.items()}
     return {name: 0 if space.problem else max(0, space.available_bytes) for name, space in sorted(spaces.items())}
 
 
-def to_response(row: dict[str, Any], nodes: list[PoolOnNode], available: dict[str, int]) -> Pool:
+def to_response(row: _ListedPool, nodes: list[PoolOnNode], available: dict[str, int]) -> Pool:
     """The REST answer for a row of ``_SQL``."""
     return Pool(
-        id=row["id"],
-        name=row["name"],
-        kind=row["kind"],
-        path=row["path"],
-        reserve_percent=row["reserve_percent"],
-        capacity_bytes=row["capacity_bytes"],
-        free_bytes=row["free_bytes"],
-        booked_bytes=row["booked_bytes"],
-        reserved_bytes=row["capacity_bytes"] * row["reserve_percent"] // 100,
-        problem=row["problem"],
+        id=row.id,
+        name=row.name,
+        kind=row.kind,
+        path=row.path,
+        reserve_percent=row.reserve_percent,
+        capacity_bytes=row.capacity_bytes,
+        free_bytes=row.free_bytes,
+        booked_bytes=row.booked_bytes,
+        reserved_bytes=row.capacity_bytes * row.reserve_percent // 100,
+        problem=row.problem,
         nodes=nodes,
         available_bytes=available,
         largest_disk_bytes=max(available.values(), default=0),
@@ -77,21 +100,29 @@ FROM disk_kept d
 LEFT JOIN pool ON pool.id = d.pool LEFT JOIN image ON image.id = d.image LEFT JOIN node ON node.id = d.node"""
 
 
+class _ListedDisk(records.RetainedDisk, frozen=True, kw_only=True):
+    """A row of ``_RETAINED``: a retained disk with the names of what it refers to."""
+
+    pool_name: str | None
+    image_name: str
+    node_name: str
+
+
 def find_disk_id(reader: Reader, text: str) -> str | None:
     """Find a retained disk by id or path. Raises Conflict ``disk-ambiguous`` when several nodes have a file of that
     path, because the wrong one could be deleted."""
-    sql = f"SELECT id, node_name FROM ({_RETAINED}) WHERE id = ? OR path = ? ORDER BY id LIMIT 10"
-    rows = reader.all(sql, (text, text))
+    sql = f"SELECT * FROM ({_RETAINED}) WHERE id = ? OR path = ? ORDER BY id LIMIT 10"
+    rows = reader.load(_ListedDisk, sql, (text, text))
     if len(rows) > 1:
-        names = ", ".join(f"{row['id']} on {row['node_name']}" for row in rows)
+        names = ", ".join(f"{row.id} on {row.node_name}" for row in rows)
         raise Conflict("disk-ambiguous", f"several nodes have a retained disk {text}; use the ID: {names}")
-    return rows[0]["id"] if rows else None
+    return rows[0].id if rows else None
 
 
 def find_id(reader: Reader, text: str) -> str | None:
     """Find a pool by id or name."""
-    row = reader.one("SELECT id FROM pool WHERE id = ? OR name = ?", (text, text))
-    return row["id"] if row else None
+    pool = records.find_pool(reader, text) or records.find_pool_by_name(reader, text)
+    return pool.id if pool else None
 
 
 @action("GET /v1/pools", cli="storage pool list", permission="pool.read", summary="List storage pools", response=Pools)
@@ -99,10 +130,10 @@ class ListPools(ListQuery, frozen=True, kw_only=True):
     """A storage pool is a place for disks on every node: a directory, an LVM volume group or a thin pool."""
 
     def fetch(self, reader: Reader) -> Pools:
-        rows, cursor = fetch_page(reader, _SQL, COLUMNS, self)
-        nodes = pools_by_node(reader, *(row["id"] for row in rows))
+        rows, cursor = load_page(_ListedPool, reader, _SQL, COLUMNS, self)
+        nodes = pools_by_node(reader, *(row.id for row in rows))
         return Pools(
-            [to_response(row, nodes[row["id"]], available_bytes_by_node(reader, row["id"])) for row in rows],
+            [to_response(row, nodes[row.id], available_bytes_by_node(reader, row.id)) for row in rows],
             cursor,
             reader.applied_index,
         )
@@ -127,18 +158,18 @@ class ListDisks(ListQuery, frozen=True, kw_only=True):
             "image": "image_name",
             "node": "node_name",
         }
-        rows, cursor = fetch_page(reader, _RETAINED, names, self)
+        rows, cursor = load_page(_ListedDisk, reader, _RETAINED, names, self)
         items = [
             RetainedDisk(
-                id=row["id"],
-                path=row["path"],
-                pool=row["pool_name"] or "",
-                vm=row["vm_name"],
-                size_gb=row["size_bytes"] // GIB,
-                image=row["image_name"],
-                node=row["node_name"],
-                since=rfc3339(row["at_ms"]),
-                state="deleting" if row.get("deleting") else "retained",
+                id=row.id,
+                path=row.path,
+                pool=row.pool_name or "",
+                vm=row.vm_name,
+                size_gb=row.size_bytes // GIB,
+                image=row.image_name,
+                node=row.node_name,
+                since=rfc3339(row.retained_at_ms),
+                state="deleting" if row.deleting else "retained",
             )
             for row in rows
         ]

@@ -9,13 +9,28 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
+from girginosvm.features.storage.records import (
+    RetainedDisk,
+)
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Record
 
 # Free space changes all the time. Smaller changes are not worth a log entry.
 _REPORT_STEP_BYTES = 256 * 1024 * 1024
 _RETRY_S = 1.0
+
+
+class _LocalPool(Record, frozen=True, kw_only=True):
+    """A pool with this node's last report on it. The fields of the report are None before the first one."""
+
+    id: str
+    path: str
+    capacity_bytes: int | None
+    free_bytes: int | None
+    allocated_bytes: int | None
+    problem: str | None
+    filesystem: str | None
 
 
 def _is_outdated(reader: Reader, domain: ObservedDomain) -> bool:
@@ -35,29 +50,30 @@ class StorageReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round: first every pool, then the disks to delete."""
-        rows: list[Row] = await self._context.read(
-            lambda reader: reader.all(
+        rows: list[_LocalPool] = await self._context.read(
+            lambda reader: reader.load(
+                _LocalPool,
                 "SELECT pool.id, pool.path, f.capacity_bytes, f.free_bytes, f.allocated_bytes, f.problem, "
-                "f.filesystem, f.pool AS seen FROM pool LEFT JOIN pool_found f ON f.pool = pool.id AND f.node = ? "
+                "f.filesystem FROM pool LEFT JOIN pool_found f ON f.pool = pool.id AND f.node = ? "
                 "ORDER BY pool.created_index, pool.id",
                 (self._context.node,),
             )
         )
         counted: set[str] = set()
         for row in rows:
-            await self._check_pool(row, counts_volumes=row["path"] not in counted)
-            counted.add(row["path"])
+            await self._check_pool(row, counts_volumes=row.path not in counted)
+            counted.add(row.path)
         return None if await self._delete_disks() else _RETRY_S
 
     async def _delete_disks(self) -> bool:
         """Delete the disks that users have asked to delete. One that an unmanaged VM uses by now, for example after
         `virt-install --import`, is not deleted. Returns false while a VM is still defined with a disk it has lost."""
 
-        def disks_to_delete(reader: Reader) -> list[Row]:
-            sql = "SELECT id, path FROM disk_kept WHERE node = ? AND deleting ORDER BY id"
-            return reader.all(sql, (self._context.node,)) if reader.level > 1 else []
+        def disks_to_delete(reader: Reader) -> list[RetainedDisk]:
+            sql = "SELECT * FROM disk_kept WHERE node = ? AND deleting ORDER BY id"
+            return reader.load(RetainedDisk, sql, (self._context.node,)) if reader.level > 1 else []
 
-        rows: list[Row] = await self._context.read(disks_to_delete)
+        rows: list[RetainedDisk] = await self._context.read(disks_to_delete)
         if not rows:
             return True
         domains = await self._context.host.domains.observe()
@@ -66,7 +82,7 @@ class StorageReconciler:
         users = {os.path.realpath(disk.path): domain for domain in domains for disk in domain.disks if disk.path}
         is_done = True
         for row in rows:
-            path, problem = self._context.host_path(row["path"]), None
+            path, problem = self._context.host_path(row.path), None
             user = users.get(os.path.realpath(path))
             if user and await self._context.read(partial(_is_outdated, domain=user)):
                 is_done = False
@@ -80,7 +96,7 @@ class StorageReconciler:
                     problem = error
             await self._context.propose(
                 ReportDisk(
-                    disk=row["id"],
+                    disk=row.id,
                     node=self._context.node,
                     problem_code=problem.code if problem else "",
                     problem=problem.detail[:1000] if problem else "",
@@ -88,11 +104,11 @@ class StorageReconciler:
             )
         return is_done
 
-    async def _check_pool(self, row: Row, *, counts_volumes: bool) -> None:
+    async def _check_pool(self, row: _LocalPool, *, counts_volumes: bool) -> None:
         """Check and report one pool. Its volumes are counted only if ``counts_volumes``, so that pools which share a
         directory count them once."""
         volumes = self._context.host.volumes
-        path = self._context.host_path(row["path"])
+        path = self._context.host_path(row.path)
         allocated = 0
         try:
             await volumes.ensure_pool(path)
@@ -105,15 +121,15 @@ class StorageReconciler:
         except HostError as error:
             facts = PoolFacts(path, 0, 0, error.detail)
         space_changed = (
-            max(abs(facts.free_bytes - (row["free_bytes"] or 0)), abs(allocated - (row["allocated_bytes"] or 0)))
+            max(abs(facts.free_bytes - (row.free_bytes or 0)), abs(allocated - (row.allocated_bytes or 0)))
             >= _REPORT_STEP_BYTES
         )
-        reported = (row["capacity_bytes"], row["problem"], row["filesystem"])
+        reported = (row.capacity_bytes, row.problem, row.filesystem)
         facts_changed = reported != (facts.capacity_bytes, facts.problem, facts.filesystem)
-        if row["seen"] is None or space_changed or facts_changed:
+        if space_changed or facts_changed:
             await self._context.propose(
                 ReportPool(
-                    pool=row["id"],
+                    pool=row.id,
                     node=self._context.node,
                     capacity_bytes=facts.capacity_bytes,
                     free_bytes=facts.free_bytes,

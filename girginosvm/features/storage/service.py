@@ -5,8 +5,15 @@ import msgspec
 from girginosvm.core.errors import NotFound
 from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.features.node.placement_types import PoolSpace
+from girginosvm.features.storage.records import (
+    Pool,
+    RetainedDisk,
+    find_pool,
+    find_retained_disk_at,
+)
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database, Record
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
@@ -19,15 +26,22 @@ class PoolCapacity(msgspec.Struct, frozen=True):
     nodes: dict[str, PoolSpace]
 
 
-def get_pool(db: Reader | Tx, pool: str) -> Row:
+class _PoolOnNode(Record, frozen=True, kw_only=True):
+    node: str
+    capacity_bytes: int
+    problem: str
+    left_bytes: int | None  # None if no pool of the file system is usable
+
+
+def get_pool(db: Database, pool: str) -> Pool:
     """The row of a pool. Raises NotFound ``pool-missing``."""
-    row = db.one("SELECT * FROM pool WHERE id = ?", (pool,))
+    row = find_pool(db, pool)
     if row is None:
         raise NotFound("pool-missing", f"there is no storage pool {pool}")
     return row
 
 
-def pool_capacity(db: Reader | Tx, pool: str) -> PoolCapacity:
+def pool_capacity(db: Database, pool: str) -> PoolCapacity:
     """The space that can still be provisioned in a pool, by node. Raises NotFound ``pool-missing``.
 
     Disks count with their full size although they start small, so that no pool is ever filled beyond its reserve:
@@ -35,7 +49,8 @@ def pool_capacity(db: Reader | Tx, pool: str) -> PoolCapacity:
     the file system.
     """
     pool_row = get_pool(db, pool)
-    rows = db.all(
+    rows = db.load(
+        _PoolOnNode,
         "SELECT f.node, f.capacity_bytes, f.problem, ("
         " SELECT min(free_bytes) + sum(allocated_bytes) - ifnull(sum(booked_bytes), 0) FROM pool_found o"
         " LEFT JOIN pool_load ON pool_load.pool = o.pool AND pool_load.node = o.node WHERE o.node = f.node AND"
@@ -45,9 +60,9 @@ def pool_capacity(db: Reader | Tx, pool: str) -> PoolCapacity:
     )
     nodes = {}
     for node in rows:
-        reserve = node["capacity_bytes"] * pool_row["reserve_percent"] // 100
-        nodes[node["node"]] = PoolSpace((node["left_bytes"] or 0) - reserve, reserve, node["problem"])
-    return PoolCapacity(pool_row["name"], pool_row["path"], nodes)
+        reserve = node.capacity_bytes * pool_row.reserve_percent // 100
+        nodes[node.node] = PoolSpace((node.left_bytes or 0) - reserve, reserve, node.problem)
+    return PoolCapacity(pool_row.name, pool_row.path, nodes)
 
 
 def retain_disks(tx: Tx, vm: str, name: str, node: str, *, disks_never_created: tuple[int, ...] = ()) -> None:
@@ -75,24 +90,24 @@ def _retain_disk(tx: Tx, disk: Row, name: str, node: str) -> None:
         id=tx.new_id(),
         created_index=tx.index,
         path=disk["path"],
-        pool=disk["pool"] or (before["pool"] if before else ""),
+        pool=disk["pool"] or (before.pool if before else ""),
         node=node,
-        size_bytes=max(disk["size_bytes"], before["size_bytes"] if before else 0),
-        image=image or (before["image"] if before else ""),
+        size_bytes=max(disk["size_bytes"], before.size_bytes if before else 0),
+        image=image or (before.image if before else ""),
         vm_name=name,
         at_ms=tx.log_time_ms,
     )
 
 
-def remove_retained_disk(tx: Tx, node: str, path: str) -> Row | None:
+def remove_retained_disk(tx: Tx, node: str, path: str) -> RetainedDisk | None:
     """Remove a disk from the retained ones because a VM uses it again. Returns its row, or None."""
-    row = tx.one("SELECT * FROM disk_kept WHERE node = ? AND path = ?", (node, path))
+    row = find_retained_disk_at(tx, node, path)
     if row is not None:
-        tx.execute("DELETE FROM disk_kept WHERE id = ?", (row["id"],))
+        tx.execute("DELETE FROM disk_kept WHERE id = ?", (row.id,))
     return row
 
 
-class PoolReport(msgspec.Struct, frozen=True):
+class PoolReport(Record, frozen=True):
     """A node's last report on a pool."""
 
     name: str
@@ -104,17 +119,18 @@ class PoolReport(msgspec.Struct, frozen=True):
 
 def pool_directories(reader: Reader, node: str) -> tuple[str, ...]:
     """The directories of a node's pools, in order of path. Pools on LVM have none."""
-    rows = reader.all(
+    paths = reader.column(
         "SELECT path FROM pool_found f JOIN pool ON pool.id = f.pool WHERE f.node = ? ORDER BY path", (node,)
     )
-    return tuple(row["path"] for row in rows if pool_kind(row["path"]) == "directory")
+    return tuple(path for path in paths if pool_kind(path) == "directory")
 
 
 def reported_pools(reader: Reader, node: str) -> tuple[PoolReport, ...]:
     """A node's last reports on its pools, in order of name."""
-    rows = reader.all(
+    reports = reader.load(
+        PoolReport,
         "SELECT name, capacity_bytes, free_bytes, reserve_percent, problem FROM pool_found f "
         "JOIN pool ON pool.id = f.pool WHERE f.node = ? ORDER BY name",
         (node,),
     )
-    return tuple(PoolReport(**row) for row in rows)
+    return tuple(reports)

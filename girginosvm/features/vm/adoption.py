@@ -81,7 +81,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         )
         self._insert_devices(tx, row)
         node = nodes.get_node(tx, row.node)
-        reason = candidate_result(row.node, node["name"], "", PlacementMessage("adopted"))
+        reason = candidate_result(row.node, node.name, "", PlacementMessage("adopted"))
         save_placement(tx, self.vm, row.node, generation, (reason,))
         tx.execute("DELETE FROM vm_foreign WHERE node = ? AND id = ?", (row.node, self.vm))
         operation = operations.start(
@@ -105,7 +105,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         if managed is not None:
             raise Conflict("vm-exists", f"VM {managed} already has the ID {self.vm}")
         if len(matches) > 1:
-            names = ", ".join(nodes.get_node(tx, row.node)["name"] for row in matches)
+            names = ", ".join(nodes.get_node(tx, row.node).name for row in matches)
             detail = f"several nodes have a VM with the UUID {self.vm}: {names}; choose one with --node"
             raise Conflict("foreign-twice", detail)
         return matches[0]

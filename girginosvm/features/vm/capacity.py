@@ -27,19 +27,19 @@ def require_capacity(tx: Tx, vm: Vm, *, memory_bytes: int, firmware: str) -> Non
     """Raise the reason why the VM's node lacks so much more memory, or this firmware."""
     node = nodes.get_node(tx, vm.node)
     load = tx.one("SELECT memory_bytes FROM node_load WHERE node = ?", (vm.node,)) or {"memory_bytes": 0}
-    taken_bytes = node["reserve_bytes"] + load["memory_bytes"] + idle_huge_bytes(tx).get(vm.node, 0)
-    free_bytes = max(0, node["memory_bytes"] - taken_bytes)
+    taken_bytes = node.reserve_bytes + load["memory_bytes"] + idle_huge_bytes(tx).get(vm.node, 0)
+    free_bytes = max(0, node.memory_bytes - taken_bytes)
     if memory_bytes > free_bytes:
-        detail = f"node {node['name']} has {format_size(free_bytes)} of free memory, not {format_size(memory_bytes)}"
+        detail = f"node {node.name} has {format_size(free_bytes)} of free memory, not {format_size(memory_bytes)}"
         hint = f"move the VM to another node first: girginosvm vm migrate {vm.name}"
         raise ResourceExhausted("memory-short", detail, hint=hint)
-    if firmware and node["firmwares"] not in ("", "[]") and firmware not in node["firmwares"]:
-        raise Conflict("firmware-missing", f"node {node['name']} does not have the firmware {firmware}")
+    if firmware and node.firmwares not in ("", "[]") and firmware not in node.firmwares:
+        raise Conflict("firmware-missing", f"node {node.name} does not have the firmware {firmware}")
 
 
 def require_cpus(tx: Tx, vm: Vm, vcpu: int) -> None:
     """Refuse to give a VM more vCPUs than its host has processors: such a guest is slower, or does not boot."""
     node = nodes.get_node(tx, vm.node)
-    if vcpu > max(vm.vcpu, node["cpus"]):
-        detail = f"node {node['name']} has {node['cpus']} processors, too few for a VM with {vcpu} vCPUs"
+    if vcpu > max(vm.vcpu, node.cpus):
+        detail = f"node {node.name} has {node.cpus} processors, too few for a VM with {vcpu} vCPUs"
         raise Invalid("body-invalid", detail, errors=(FieldError("/vcpu", detail),))

@@ -204,7 +204,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         check_name_free(tx, self.project, self.name)
         image = images.get_ready_image(tx, self.image)
-        is_iso, hardware = images.is_iso(image), new_hardware(tx, self, image)
+        is_iso, hardware = image.is_iso, new_hardware(tx, self, image)
         pool = storage.pool_capacity(tx, self.pool)
         placement = self._place(tx, pool, hardware)
         node, vm = placement.node, tx.new_id()
@@ -226,7 +226,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
             memory_bytes=hardware.memory_bytes,
             firmware=hardware.firmware,
             image=self.image,
-            image_name=image["name"],
+            image_name=image.name,
             ssh_keys=self.ssh_keys,
             user_data=self.user_data,
             tags=self.tags,
@@ -245,7 +245,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
             format=disk_format,
             size_bytes=hardware.disk_bytes,
             image="" if is_iso else self.image,
-            image_format="" if is_iso else image["format"],
+            image_format="" if is_iso else image.format,
             full_copy=int(self.full_copy or disk_format == "raw" or is_iso),
         )
         if hardware.options != VmOptions():
@@ -258,7 +258,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
             tx, kind="vm.create", resource="vm", subject_id=vm, name=self.name, node=node, generation=1
         )
         tx.event(
-            "vm.created", "vm", vm, event_text("vm.created", name=self.name, image=image["name"]), address=nic.address
+            "vm.created", "vm", vm, event_text("vm.created", name=self.name, image=image.name), address=nic.address
         )
         return OperationStarted(vm, operation, node)
 

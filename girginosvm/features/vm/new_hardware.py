@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.host.host_types import Limits
 from girginosvm.core.parsing.units import MIB
 from girginosvm.features.image import service as images
+from girginosvm.features.image.records import Image
 from girginosvm.features.network import service as networks
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning.allocation import Demand
@@ -19,7 +20,6 @@ from girginosvm.features.vm.requirements import require_uefi, with_processor, wi
 from girginosvm.features.vm.service import disk_bytes
 from girginosvm.features.vm_plan.service import get_plan
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ class NewHardware(msgspec.Struct, frozen=True, kw_only=True):
     processor: ProcessorSettings
 
 
-def new_hardware(db: Reader | Tx, request: CreateVm, image: Row) -> NewHardware:
+def new_hardware(db: Reader | Tx, request: CreateVm, image: Image) -> NewHardware:
     """Raises Invalid if the request contradicts its plan or its image."""
     plan = get_plan(db, request.plan) if request.plan else None
     if plan:
@@ -50,7 +50,7 @@ def new_hardware(db: Reader | Tx, request: CreateVm, image: Row) -> NewHardware:
             vcpu=None if request.vcpu == DEFAULT_VCPUS else request.vcpu,
             memory_mb=None if request.memory_mb == DEFAULT_MEMORY_MB else request.memory_mb,
         )
-    is_iso, disk_gb = images.is_iso(image), request.disk_gb or (plan.disk_gb if plan else 0)
+    is_iso, disk_gb = image.is_iso, request.disk_gb or (plan.disk_gb if plan else 0)
     options = VmOptions(
         limits=plan.limits if plan else Limits(),
         iso=request.image if is_iso else "",  # the empty disk cannot boot, so the firmware uses the drive
@@ -58,7 +58,7 @@ def new_hardware(db: Reader | Tx, request: CreateVm, image: Row) -> NewHardware:
         secure_boot=request.secure_boot,
         tpm=request.tpm,
     )
-    usual = image["firmware"] or ("uefi" if request.secure_boot else "bios")
+    usual = image.firmware or ("uefi" if request.secure_boot else "bios")
     firmware = usual if request.firmware == "auto" else request.firmware
     require_uefi(firmware, options)
     return NewHardware(

@@ -317,7 +317,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             disks=_disks(reader, self.vm),
             nics=_nics(reader, self.vm),
             limits=options.limits,
-            iso=options.iso and images.get_image(reader, options.iso)["name"],
+            iso=options.iso and images.get_image(reader, options.iso).name,
             boot="iso" if options.boots_iso else "disk",
             secure_boot=options.secure_boot,
             tpm=options.tpm,

@@ -59,8 +59,8 @@ def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None
         raise Conflict("disk-taken", f"{path} is a disk of VM {other['name']}")
     retained = storage.remove_retained_disk(tx, node, path)
     if retained is not None and not columns["pool"]:
-        columns |= {"pool": retained["pool"], "size_bytes": retained["size_bytes"]}
-        image = tx.one("SELECT format FROM image WHERE id = ?", (retained["image"],))
+        columns |= {"pool": retained.pool, "size_bytes": retained.size_bytes}
+        image = tx.one("SELECT format FROM image WHERE id = ?", (retained.image,))
         if image is not None:
-            columns |= {"image": retained["image"], "image_format": image["format"], "full_copy": 0}
+            columns |= {"image": retained.image, "image_format": image["format"], "full_copy": 0}
     tx.insert("vm_disk", vm=vm, n=n, path=path, **columns)

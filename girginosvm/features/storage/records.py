@@ -1,0 +1,48 @@
+"""The rows of storage pools and retained disks as records, and the functions that load them."""
+
+from __future__ import annotations
+
+from girginosvm.state.records import Database, Record
+
+
+class Pool(Record, frozen=True, kw_only=True):
+    """A storage pool. Its ``path`` names a directory, a volume group or a thin pool, the same on every node."""
+
+    id: str
+    name: str
+    path: str
+    reserve_percent: int
+
+
+class RetainedDisk(Record, frozen=True, kw_only=True, rename={"retained_at_ms": "at_ms"}):
+    """A disk that no VM uses any more, and that is still on its node."""
+
+    id: str
+    path: str
+    pool: str  # empty if the disk of an adopted VM is in no pool
+    node: str
+    size_bytes: int
+    image: str  # the image of a linked clone, otherwise empty
+    vm_name: str
+    retained_at_ms: int
+    deleting: bool = False
+
+
+def find_pool(db: Database, pool: str) -> Pool | None:
+    """Return the pool with this ID, or None."""
+    return db.load_one(Pool, "SELECT * FROM pool WHERE id = ?", (pool,))
+
+
+def find_pool_by_name(db: Database, name: str) -> Pool | None:
+    """Return the pool with this name, or None."""
+    return db.load_one(Pool, "SELECT * FROM pool WHERE name = ?", (name,))
+
+
+def find_retained_disk(db: Database, disk: str) -> RetainedDisk | None:
+    """Return the retained disk with this ID, or None."""
+    return db.load_one(RetainedDisk, "SELECT * FROM disk_kept WHERE id = ?", (disk,))
+
+
+def find_retained_disk_at(db: Database, node: str, path: str) -> RetainedDisk | None:
+    """Return the retained disk with this path on a node, or None."""
+    return db.load_one(RetainedDisk, "SELECT * FROM disk_kept WHERE node = ? AND path = ?", (node, path))

@@ -27,6 +27,7 @@ from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeFilter, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
+from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.guard import Guard
@@ -156,6 +157,7 @@ class SimulatedNode:
         host = SimpleNamespace(
             **{name: _SlowDriver(self, name, driver) for name, driver in drivers.items()},
             seeds=NoEffect(),
+            devices=FakeDevices(self.state, self.domains),
             bridges=FakeBridges(self.state),
             filter=FakeFilter(self.state),
             routing=FakeRouting(self.state),

@@ -104,3 +104,12 @@ def test_failure_before_a_successful_migration_does_not_delay_maintenance(two: E
     two.run(ReportVm(vm=vm, node="n2", state="running", observed_generation=3), node="n2")
     two.run(BeginMaintenance(node="n2"))
     assert next_moves(two.reader, "n2") == (MoveVmAway(vm=vm, node="n2"),)
+
+
+def test_vms_that_cannot_move_do_not_hold_up_larger_ones(two: Engine) -> None:
+    for group in ("dns", "ntp"):  # each pair has to stay apart
+        running_vm(two, f"{group}1", memory_mb=64, anti_affinity=group)
+        create_vm(two, f"{group}2", node="n2", memory_mb=64, anti_affinity=group)
+    vm = running_vm(two, "db", memory_mb=256)
+    two.run(BeginMaintenance(node=NODE))
+    assert next_moves(two.reader, NODE)[0] == MoveVmAway(vm=vm, node=NODE)

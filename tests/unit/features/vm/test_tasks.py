@@ -2,17 +2,20 @@
 
 import pytest
 
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import Conflict, Problem, ResourceExhausted
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.firewall.commands import SetPreset
 from girginosvm.features.guest.network_reset import ResetNetwork
+from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.join.commands import vms_to_import
+from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
+from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.on_host.load_desired import desired_vms
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
@@ -20,6 +23,7 @@ from girginosvm.features.vm.on_host.task_executor import TaskExecutor
 from girginosvm.features.vm.power import RebootVm, StopVm
 from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.hypervisor.cloud_init_iso import read_iso
+from tests.support.node_records import add_pool, create_vm, find_pool
 from tests.unit.features.vm.on_host.test_reconciler import events_of, finished_state, harness, running, state
 
 __all__ = ["harness"]
@@ -152,3 +156,35 @@ async def test_past_load_is_deleted_with_its_vm(harness):
     path.parent.mkdir(parents=True)
     path.touch()
     assert (await do(harness, DestroyVm(vm=vm, force=True)), path.exists()) == ("done", False)
+
+
+@pytest.mark.xfail(reason="the new disk of a failed rebuild stays on the host, in no list", raises=AssertionError)
+async def test_rebuild_that_fails_at_the_power_off_leaves_no_volume(harness):
+    vm = await running(harness, "web")
+    harness.host.state.fail("domains.power_off", "libvirt-refused", "Failed to terminate process")
+    assert await do(harness, RebuildVm(vm=vm, confirm=True)) == "failed"
+    assert await do(harness, DestroyVm(vm=vm, force=True, purge=True)) == "done"
+    assert harness.host.state.section("volumes") == {}
+
+
+@pytest.mark.xfail(reason="memory is free at once, although the guest has it", raises=pytest.fail.Exception)
+async def test_memory_that_is_taken_from_a_running_vm_stays_booked_until_its_restart(harness):
+    vm = create_vm(harness.engine, "db", memory_mb=12 * 1024)["vm"]  # the host has 16 GiB
+    harness.trigger()
+    await harness.wait_for(lambda: state(harness, vm) == "running", "db to run")
+    assert await do(harness, ChangeVm(vm=vm, memory_mb=1024)) == "done"
+    with pytest.raises(ResourceExhausted):
+        create_vm(harness.engine, "second", memory_mb=12 * 1024)
+    assert await do(harness, RebootVm(vm=vm, force=True)) == "done"
+    assert create_vm(harness.engine, "second", memory_mb=12 * 1024)["vm"]
+
+
+@pytest.mark.xfail(reason="it is refused as not running, although it works after vm stop", raises=Conflict)
+async def test_disks_of_a_guest_that_has_shut_down_can_move_to_another_pool(harness):
+    vm = await running(harness, "web")
+    harness.run(AddPool(name="second", path="/srv/second"))
+    add_pool(harness.engine, harness.node, pool="second")
+    await harness.host.domains.shutdown(vm, generation=1)
+    harness.trigger()
+    await harness.wait_for(lambda: state(harness, vm) == "stopped", "the report")
+    assert harness.run(MigrateVm(vm=vm, pool=find_pool(harness.engine, "second")))["operation"]

@@ -35,8 +35,8 @@ class UserData(msgspec.Struct, frozen=True):
 
 def find_draft(db: Reader | Tx, vm: str) -> str | None:
     """The encrypted draft of a VM."""
-    row = db.one("SELECT user_data FROM user_data_draft WHERE vm = ?", (vm,)) if db.level > 1 else None
-    return row["user_data"] if row else None
+    draft: str | None = db.value("SELECT user_data FROM user_data_draft WHERE vm = ?", (vm,))
+    return draft
 
 
 @action(

@@ -226,8 +226,12 @@ def vms_to_import(reader: Reader, node: str, decrypt: Callable[[str], str]) -> t
             "firewall": firewalls.policy_without_groups(reader, row["id"]),
             "options": None if options == VmOptions() else options,
             "pinning": find_pinning(reader, row["id"], node),
-            "snapshots": msgspec.convert(snapshots_of(reader, row["id"]), tuple[ImportedSnapshot, ...]),
-            "schedules": msgspec.convert(schedules_of(reader, row["id"]), tuple[ImportedSchedule, ...]),
+            "snapshots": msgspec.convert(
+                msgspec.to_builtins(snapshots_of(reader, row["id"])), tuple[ImportedSnapshot, ...]
+            ),
+            "schedules": msgspec.convert(
+                msgspec.to_builtins(schedules_of(reader, row["id"])), tuple[ImportedSchedule, ...]
+            ),
             "processor": processors.get_settings(reader, row["id"]),
             "saved_processors": _by_processor(saved_processors(reader, row["id"])),
         }

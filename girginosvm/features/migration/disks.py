@@ -61,5 +61,5 @@ def new_disks(db: Reader | Tx, migration: Row, generation: int) -> tuple[NewDisk
 def new_memory_paths(db: Reader | Tx, migration: Row, generation: int) -> dict[str, str]:
     """The files with saved memory after a migration, by snapshot, the oldest first. Named like the disks."""
     vm, pool = migration["vm"], storage.get_pool(db, migration["pool"]).path
-    rows = (row for row in snapshots_of(db, vm) if row["memory_path"])
-    return {row["id"]: f"{pool}/{vm}-{row['id']}-{generation + 1}.memory" for row in rows}
+    rows = (row for row in snapshots_of(db, vm) if row.memory_path)
+    return {row.id: f"{pool}/{vm}-{row.id}-{generation + 1}.memory" for row in rows}

@@ -184,8 +184,8 @@ def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
         LeftoverDisk(disk["path"], disk["pool"], disk["size_bytes"], "" if disk["full_copy"] else disk["image"])
         for disk in tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
     )
-    rows = (row for row in snapshots_of(tx, vm) if row["memory_path"])
-    return (*disks, *(LeftoverDisk(row["memory_path"], row["pool"], 0, "") for row in rows))
+    rows = (row for row in snapshots_of(tx, vm) if row.memory_path)
+    return (*disks, *(LeftoverDisk(row.memory_path, row.pool, 0, "") for row in rows))
 
 
 def _incomplete_disks(tx: Tx, migration: Row, disks: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:

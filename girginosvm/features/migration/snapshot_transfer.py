@@ -23,7 +23,7 @@ def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], m
         VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
         for d in vm.disks
     )
-    ids = tuple(row["id"] for row in snapshots_of(reader, vm.id))
+    ids = tuple(row.id for row in snapshots_of(reader, vm.id))
     return SnapshotFiles(ids=ids, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
 
 

@@ -268,7 +268,7 @@ class MigrationSource:
         def load(reader: Reader) -> SnapshotFiles | None:
             if not (rows := snapshots_of(reader, vm)):
                 return None
-            paths = (self._context.host_path(snapshot["memory_path"]) for snapshot in rows if snapshot["memory_path"])
+            paths = (self._context.host_path(snapshot.memory_path) for snapshot in rows if snapshot.memory_path)
             return snapshot_files(reader, desired_vm(reader, self._context, vm), paths, row["bandwidth_mib_s"])
 
         def show(percent: int) -> None:

@@ -40,9 +40,9 @@ class ListNumaNodes(Query, frozen=True, kw_only=True):
     """A VM of a VDS plan has to fit into one NUMA node. The first core of each host is never free."""
 
     def fetch(self, reader: Reader) -> NumaNodes:
-        resources = free_by_node(reader) if reader.level > 1 else {}
+        resources = free_by_node(reader)
         items = []
-        for node in reader.all("SELECT id, name FROM node ORDER BY name, id") if resources else ():
+        for node in reader.all("SELECT id, name FROM node ORDER BY name, id"):
             capabilities, free = resources[node["id"]]
             items += [
                 NumaNodeUsage(

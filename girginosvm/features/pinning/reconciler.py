@@ -43,8 +43,6 @@ class PinningReconciler:
         return None
 
     def _load(self, reader: Reader) -> tuple[frozenset[int], dict[str, int]]:
-        if reader.level < 2:
-            return frozenset(), {}
         node = (self._context.node,)
         rows = reader.all(f"SELECT pinning FROM vm_pinning p WHERE node = ? AND {PINNING_IS_USED} ORDER BY vm", node)
         others = reader.all(_OTHER_VMS, node) if rows or not self._is_unrestricted else []

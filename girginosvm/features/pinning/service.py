@@ -29,7 +29,7 @@ def _booking(row: Row) -> Booking:
 
 def find_pinning(db: Reader | Tx, vm: str, node: str) -> Pinning | None:
     """What a VM has on a node."""
-    row = db.one("SELECT pinning FROM vm_pinning WHERE vm = ? AND node = ?", (vm, node)) if db.level > 1 else None
+    row = db.one("SELECT pinning FROM vm_pinning WHERE vm = ? AND node = ?", (vm, node))
     return decode_pinning(row) if row else None
 
 

@@ -20,6 +20,7 @@ from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 LEVEL: Final = 3
 DEFAULT_MODEL: Final = "default"
@@ -46,19 +47,19 @@ def encode_guest(guest: GuestProcessor | None) -> str:
 
 def host_processors(db: Reader | Tx) -> dict[str, HostProcessor]:
     """Return the processor of each node that has reported one, by the node's id."""
-    rows = db.all("SELECT * FROM node_processor ORDER BY node") if db.level >= LEVEL else []
+    rows = db.all("SELECT * FROM node_processor ORDER BY node")
     return {row["node"]: _decode_host(row["processor"]) for row in rows}
 
 
 def host_processor(db: Reader | Tx, node: str) -> HostProcessor | None:
     """Return the processor of a node, or None before its report."""
-    row = db.one("SELECT processor FROM node_processor WHERE node = ?", (node,)) if db.level >= LEVEL else None
+    row = db.one("SELECT processor FROM node_processor WHERE node = ?", (node,))
     return _decode_host(row["processor"]) if row else None
 
 
 def default_model(db: Reader | Tx) -> str:
     """Return the CPU model of new VMs."""
-    row = db.one("SELECT cpu_model FROM processor_default WHERE one = 1") if db.level >= LEVEL else None
+    row = db.one("SELECT cpu_model FROM processor_default WHERE one = 1")
     return str(row["cpu_model"]) if row else HOST_MODEL
 
 
@@ -95,7 +96,7 @@ def find_machine_type(tx: Tx, name: str, node_ids: Iterable[str]) -> str:
 
 
 def _row(db: Reader | Tx, vm: str) -> Row | None:
-    return db.one("SELECT * FROM vm_processor WHERE vm = ?", (vm,)) if db.level >= LEVEL else None
+    return db.one("SELECT * FROM vm_processor WHERE vm = ?", (vm,))
 
 
 def to_settings(row: Row | None) -> ProcessorSettings:
@@ -110,14 +111,14 @@ def get_settings(db: Reader | Tx, vm: str) -> ProcessorSettings:
     return to_settings(_row(db, vm))
 
 
+@since(level=LEVEL)
 def store_settings(tx: Tx, vm: str, settings: ProcessorSettings) -> None:
     """Set what a VM gets at its next start."""
-    if tx.level >= LEVEL:
-        tx.execute(
-            "INSERT INTO vm_processor VALUES (?, ?, ?, '') "
-            "ON CONFLICT DO UPDATE SET cpu_model = excluded.cpu_model, machine_type = excluded.machine_type",
-            (vm, settings.cpu_model, settings.machine_type),
-        )
+    tx.execute(
+        "INSERT INTO vm_processor VALUES (?, ?, ?, '') "
+        "ON CONFLICT DO UPDATE SET cpu_model = excluded.cpu_model, machine_type = excluded.machine_type",
+        (vm, settings.cpu_model, settings.machine_type),
+    )
 
 
 def record_observed(tx: Tx, vm: str, observed: GuestProcessor) -> None:

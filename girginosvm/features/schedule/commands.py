@@ -11,13 +11,13 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.schedule import service
 from girginosvm.features.schedule.cron import parse_cron
+from girginosvm.features.schedule.records import StoredSchedule
 from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, plan_snapshot, supports_snapshots
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import get_vm
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MAX_SCHEDULES: Final = 20
@@ -90,12 +90,12 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
     ]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = tx.one("SELECT * FROM schedule WHERE id = ?", (self.schedule,))
+        row = tx.load_one(StoredSchedule, "SELECT * FROM schedule WHERE id = ?", (self.schedule,))
         if row is None:
             raise NotFound("schedule-missing", f"there is no schedule {self.schedule}")
         tx.execute("DELETE FROM schedule WHERE id = ?", (self.schedule,))
-        text = event_text("schedule.removed", name=get_vm(tx, row["vm"]).name, what=row["what"], cron=row["cron"])
-        tx.event("schedule.removed", "vm", row["vm"], text)
+        text = event_text("schedule.removed", name=get_vm(tx, row.vm).name, what=row.action, cron=row.cron)
+        tx.event("schedule.removed", "vm", row.vm, text)
         return {"schedule": self.schedule}
 
 
@@ -115,11 +115,13 @@ class RunSchedule(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        row = tx.one("SELECT * FROM schedule WHERE id = ? AND next_ms <= ?", (self.schedule, tx.log_time_ms))
+        row = tx.load_one(
+            StoredSchedule, "SELECT * FROM schedule WHERE id = ? AND next_ms <= ?", (self.schedule, tx.log_time_ms)
+        )
         if row is None:
             return {"result": "not-due"}
-        vm, cron, due_ms = get_vm(tx, row["vm"]), parse_cron(row["cron"]), row["next_ms"]
-        names, result, operation = {"name": vm.name, "what": row["what"]}, "missed", ""
+        vm, cron, due_ms = get_vm(tx, row.vm), parse_cron(row.cron), row.next_ms
+        names, result, operation = {"name": vm.name, "what": row.action}, "missed", ""
         if due_ms < tx.log_time_ms - MAX_DELAY_MS:  # one event for all that were missed
             tx.event("schedule.missed", "vm", vm.id, event_text("schedule.missed", time=rfc3339(due_ms), **names))
             next_ms = cron.next_after(tx.log_time_ms - MAX_DELAY_MS)
@@ -140,14 +142,14 @@ class RunSchedule(Command, frozen=True, kw_only=True):
         return {"result": result}
 
 
-def _start(tx: Tx, schedule: Row, vm: Vm) -> str:
-    """Returns the operation, or nothing if the VM is in that state already."""
-    if schedule["what"] == "snapshot":
+def _start(tx: Tx, schedule: StoredSchedule, vm: Vm) -> str:
+    """Start what a schedule says. Returns the operation, or an empty text if the VM is in that state already."""
+    if schedule.action == "snapshot":
         task = plan_snapshot(tx, tasks.get_own_vm(tx, vm.id))
-        task = msgspec.structs.replace(task, schedule=schedule["id"], keep=schedule["keep"])
+        task = msgspec.structs.replace(task, schedule=schedule.id, keep=schedule.keep)
         return tasks.start_task(tx, vm, task).operation
-    if vm.deletion or (tasks.kept_power(tx, vm) == "on") == (schedule["what"] == "start"):
+    if vm.deletion or (tasks.kept_power(tx, vm) == "on") == (schedule.action == "start"):
         return ""
     commands: dict[str, type[StartVm | StopVm | RebootVm]] = {"start": StartVm, "stop": StopVm, "reboot": RebootVm}
     with tx.as_version(2):
-        return commands[schedule["what"]](vm=vm.id).apply(tx).operation
+        return commands[schedule.action](vm=vm.id).apply(tx).operation

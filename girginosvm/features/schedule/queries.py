@@ -4,10 +4,10 @@ import msgspec
 
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import VmRef
+from girginosvm.features.schedule.records import StoredSchedule
 from girginosvm.features.schedule.service import schedules_of
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 
 class Schedule(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,20 +30,20 @@ class Schedules(msgspec.Struct, frozen=True):
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Schedules have no name."""
-    return text if reader.level > 1 and reader.one("SELECT 1 FROM schedule WHERE id = ?", (text,)) else None
+    """Find a schedule by its ID; it has no name."""
+    return text if reader.one("SELECT 1 FROM schedule WHERE id = ?", (text,)) else None
 
 
-def _to_response(reader: Reader, row: Row) -> Schedule:
-    operation = reader.one("SELECT state FROM operation WHERE id = ?", (row["operation"],))
+def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
+    state = reader.value("SELECT state FROM operation WHERE id = ?", (row.operation,))
     return Schedule(
-        id=row["id"],
-        action=row["what"],
-        cron=row["cron"],
-        keep=row["keep"],
-        next_at=rfc3339(row["next_ms"]),
-        last_at=rfc3339(row["last_ms"]) if row["last_ms"] else None,
-        last_result=operation["state"] if operation else row["result"],
+        id=row.id,
+        action=row.action,
+        cron=row.cron,
+        keep=row.keep,
+        next_at=rfc3339(row.next_ms),
+        last_at=rfc3339(row.last_ms) if row.last_ms else None,
+        last_result=state or row.result,
     )
 
 

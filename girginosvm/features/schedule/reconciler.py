@@ -39,5 +39,5 @@ class ScheduleReconciler:
         return min(waits_ms) / 1000 if waits_ms else None
 
     def _load(self, reader: Reader) -> tuple[list[Row], int]:
-        rows = reader.all(_SQL, (self._context.node,)) if reader.level > 1 else []
+        rows = reader.all(_SQL, (self._context.node,))
         return rows, self._context.log_clock.now_ms(reader.log_time_ms)

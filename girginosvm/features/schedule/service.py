@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.features.schedule.cron import parse_cron
+from girginosvm.features.schedule.records import StoredSchedule
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -19,13 +19,13 @@ class ImportedSchedule(msgspec.Struct, frozen=True):
     keep: int
 
 
-def schedules_of(db: Reader | Tx, vm: str) -> list[Row]:
-    """The oldest first."""
-    return db.all("SELECT * FROM schedule WHERE vm = ? ORDER BY created_index, id", (vm,)) if db.level > 1 else []
+def schedules_of(db: Reader | Tx, vm: str) -> list[StoredSchedule]:
+    """Return the schedules of a VM, the oldest first."""
+    return db.load(StoredSchedule, "SELECT * FROM schedule WHERE vm = ? ORDER BY created_index, id", (vm,))
 
 
 def insert_schedule(tx: Tx, vm: str, schedule: ImportedSchedule) -> int:
-    """Returns the time of its first run."""
+    """Insert a schedule, and return the time of its first run."""
     next_ms = parse_cron(schedule.cron).next_after(tx.log_time_ms)
     columns = msgspec.structs.asdict(schedule)
     tx.insert("schedule", created_index=tx.index, vm=vm, next_ms=next_ms, last_ms=0, result="", operation="", **columns)

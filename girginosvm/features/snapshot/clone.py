@@ -90,7 +90,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         if not (self.snapshot or is_temporary) and (source.power == "on" or tasks.has_guest(tx, self.vm)):
             detail = f"VM {source.name} can only be cloned while it is off: its disks cannot have snapshots"
             raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source.name}")
-        snapshot = service.get_snapshot(tx, self.vm, self.snapshot)["id"] if self.snapshot else ""
+        snapshot = service.get_snapshot(tx, self.vm, self.snapshot).id if self.snapshot else ""
         clone = tx.new_id()
         self._insert_clone(tx, source, clone)
         task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)

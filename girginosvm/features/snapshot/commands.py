@@ -14,6 +14,7 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
 from girginosvm.features.snapshot import service
 from girginosvm.features.snapshot.queries import SnapshotRef
+from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.storage import service as storage
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import tasks
@@ -21,7 +22,6 @@ from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MAX_SNAPSHOTS: Final = 64
@@ -46,14 +46,14 @@ def _hardware(tx: Tx, vm: Vm) -> str:
     return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
-def _require_processor(tx: Tx, vm: Vm, snapshot: Row) -> None:
+def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
     """Saved memory moves with its VM, also to a node on which the guest in it cannot continue."""
-    guest, host = processors.decode_guest(snapshot.get("processor", "")), processors.host_processor(tx, vm.node)
+    guest, host = processors.decode_guest(snapshot.processor), processors.host_processor(tx, vm.node)
     if guest and host and (reason := lacks_to_continue(host, guest)):
         node = nodes.node_name(tx, vm.node)
         raise Conflict(
             "cpu-incompatible",
-            f"the memory in snapshot {snapshot['name']} cannot be used here: node {node} {reason.text}",
+            f"the memory in snapshot {snapshot.name} cannot be used here: node {node} {reason.text}",
             hint="move the VM to a suitable node first; or use --no-memory, which boots from the reverted disks",
         )
 
@@ -92,7 +92,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
         if self.memory_path:
             service.set_saved_processor(tx, self.id, processors.guest_processor(tx, vm))
         _record(tx, "vm.snapshot-created", vm, self.name)
-        own = [row for row in service.snapshots_of(tx, vm.id) if self.keep and row["schedule"] == self.schedule]
+        own = [row for row in service.snapshots_of(tx, vm.id) if self.keep and row.schedule == self.schedule]
         if expired := own[: -self.keep]:
             tasks.start_task(tx, vm, DeleteSnapshotsTask.of(expired))
         return False
@@ -106,7 +106,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
         raise Conflict("snapshot-unsupported", detail)
     name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
     existing = service.snapshots_of(tx, vm.id)
-    if any(row["name"] == name for row in existing):
+    if any(row.name == name for row in existing):
         raise Conflict("snapshot-exists", f"VM {vm.name} already has a snapshot named {name}")
     if len(existing) >= MAX_SNAPSHOTS:
         raise Conflict("vm-has-snapshots", f"VM {vm.name} has {MAX_SNAPSHOTS} snapshots, which is the limit")
@@ -196,15 +196,15 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
-        memory_path = snapshot["memory_path"] if self.memory else ""
-        if memory_path and snapshot["hardware"] != _hardware(tx, row):
-            detail = f"the memory in snapshot {snapshot['name']} does not fit: VM {row.name} was changed since"
+        memory_path = snapshot.memory_path if self.memory else ""
+        if memory_path and snapshot.hardware != _hardware(tx, row):
+            detail = f"the memory in snapshot {snapshot.name} does not fit: VM {row.name} was changed since"
             raise Conflict("snapshot-unsupported", detail, hint="--no-memory reverts the disks, and boots from them")
         if memory_path:
             _require_processor(tx, row, snapshot)
             columns = "power = 'on', stop_mode = '', stop_by_ms = 0, generation = generation + 1"
             tx.execute(f"UPDATE vm SET {columns} WHERE id = ?", (self.vm,))
-        task = RevertSnapshotTask(id=snapshot["id"], name=snapshot["name"], memory_path=memory_path)
+        task = RevertSnapshotTask(id=snapshot.id, name=snapshot.name, memory_path=memory_path)
         return tasks.start_task(tx, row, task)
 
 
@@ -216,13 +216,13 @@ class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
     memory_paths: dict[str, str]
 
     @classmethod
-    def of(cls, snapshots: list[Row]) -> "DeleteSnapshotsTask":
+    def of(cls, snapshots: list[StoredSnapshot]) -> "DeleteSnapshotsTask":
         """The task for these rows."""
-        return cls(memory_paths={row["id"]: row["memory_path"] for row in snapshots})
+        return cls(memory_paths={row.id: row.memory_path for row in snapshots})
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         for snapshot in self.memory_paths:
-            _record(tx, "vm.snapshot-deleted", vm, service.get_snapshot(tx, vm.id, snapshot)["name"])
+            _record(tx, "vm.snapshot-deleted", vm, service.get_snapshot(tx, vm.id, snapshot).name)
             tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
         return False
 

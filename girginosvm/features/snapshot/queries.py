@@ -8,9 +8,9 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import Consistency
 from girginosvm.features.snapshot import service
+from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 SnapshotRef = Annotated[str, field("Name or ID of the snapshot.", flag="name", min_length=1, max_length=63)]
 
@@ -34,15 +34,15 @@ class Snapshots(msgspec.Struct, frozen=True):
     items: list[Snapshot]
 
 
-def _to_response(row: Row) -> Snapshot:
+def _to_response(row: StoredSnapshot) -> Snapshot:
     return Snapshot(
-        id=row["id"],
-        name=row["name"],
-        consistency=row["consistency"],
-        reserved_bytes=row["booked_bytes"],
-        note=row["note"],
-        scheduled=bool(row["schedule"]),
-        created_at=rfc3339(row["at_ms"]),
+        id=row.id,
+        name=row.name,
+        consistency=msgspec.convert(row.consistency, Consistency),
+        reserved_bytes=row.booked_bytes,
+        note=row.note,
+        scheduled=bool(row.schedule),
+        created_at=rfc3339(row.at_ms),
     )
 
 

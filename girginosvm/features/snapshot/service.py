@@ -7,10 +7,11 @@ import msgspec
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 from girginosvm.features.processor import service as processors
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.snapshot.records import StoredSnapshot
+from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class ImportedSnapshot(msgspec.Struct, frozen=True):
@@ -27,16 +28,15 @@ class ImportedSnapshot(msgspec.Struct, frozen=True):
     at_ms: int
 
 
-def snapshots_of(db: Reader | Tx, vm: str) -> list[Row]:
-    """The oldest first."""
-    sql = "SELECT * FROM snapshot WHERE vm = ? ORDER BY at_ms, created_index, id"
-    return db.all(sql, (vm,)) if db.level > 1 else []
+def snapshots_of(db: Reader | Tx, vm: str) -> list[StoredSnapshot]:
+    """Return the snapshots of a VM, the oldest first."""
+    return db.load(StoredSnapshot, "SELECT * FROM snapshot WHERE vm = ? ORDER BY at_ms, created_index, id", (vm,))
 
 
-def get_snapshot(db: Reader | Tx, vm: str, name: str) -> Row:
-    """The row of a snapshot, by name or id. Raises NotFound ``snapshot-missing``."""
+def get_snapshot(db: Reader | Tx, vm: str, name: str) -> StoredSnapshot:
+    """Return a snapshot by its name or ID. Raises NotFound ``snapshot-missing``."""
     for row in snapshots_of(db, vm):
-        if name in (row["name"], row["id"]):
+        if name in (row.name, row.id):
             return row
     raise NotFound("snapshot-missing", f"the VM has no snapshot {name}", hint="girginosvm vm snapshot list VM")
 
@@ -49,34 +49,39 @@ def require_no_snapshots(db: Reader | Tx, vm: Vm, what: str) -> None:
 
 
 def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> None:
-    """Its space is booked in the pool of the VM's disks."""
-    pool = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))[0]["pool"]
+    """Insert a snapshot. Its space is booked in the pool of the VM's disks."""
+    pool = disks_of(tx, vm)[0].pool
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
 
 
+@since(level=3)
 def set_saved_processor(tx: Tx, snapshot: str, guest: GuestProcessor | None) -> None:
     """Record what the guest in the saved memory of a snapshot was started with."""
-    if guest is not None and tx.level >= processors.LEVEL:
+    if guest is not None:
         tx.execute("UPDATE snapshot SET processor = ? WHERE id = ?", (processors.encode_guest(guest), snapshot))
 
 
 def saved_processors(db: Reader | Tx, vm: str) -> dict[str, GuestProcessor]:
-    """What the guests in the saved memory of a VM were started with, by snapshot, as far as it is recorded."""
+    """Return what the guests in the saved memory of a VM were started with, by snapshot, as far as it is recorded."""
     rows = snapshots_of(db, vm)
-    return {row["id"]: guest for row in rows if (guest := processors.decode_guest(row.get("processor", "")))}
+    return {row.id: guest for row in rows if (guest := processors.decode_guest(row.processor))}
 
 
 def snapshot_bytes(db: Reader | Tx, vm: Vm) -> int:
-    """The space that the snapshots of a VM need in another pool."""
+    """Return the space that the snapshots of a VM need in another pool."""
     rows = snapshots_of(db, vm.id)
-    return sum(row["booked_bytes"] + (vm.memory_bytes if row["memory_path"] else 0) for row in rows)
+    return sum(row.booked_bytes + (vm.memory_bytes if row.memory_path else 0) for row in rows)
 
 
 def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str, str]) -> None:
-    """Record that they are on another node now. ``memory_paths`` has the new files, by snapshot."""
+    """Record that the snapshots of a VM are on another node now. ``memory_paths`` has the new files, by snapshot."""
     for row in snapshots_of(tx, vm):
-        tx.execute("DELETE FROM snapshot WHERE id = ?", (row["id"],))  # triggers move the booked space
-        tx.insert("snapshot", **row | {"node": node, "pool": pool, "memory_path": memory_paths.get(row["id"], "")})
+        tx.execute("DELETE FROM snapshot WHERE id = ?", (row.id,))  # triggers move the booked space
+        moved = msgspec.structs.replace(row, node=node, pool=pool, memory_path=memory_paths.get(row.id, ""))
+        tx.insert(
+            "snapshot", **{name: value for name, value in msgspec.structs.asdict(moved).items() if name != "processor"}
+        )
+        set_saved_processor(tx, row.id, processors.decode_guest(row.processor))
         # Memory that an earlier release has saved is taken to fit the node that had it.
-        if row["memory_path"] and not row.get("processor") and (host := processors.host_processor(tx, row["node"])):
-            set_saved_processor(tx, row["id"], GuestProcessor(model=HOST_MODEL, machine_type="").started_on(host))
+        if row.memory_path and not row.processor and (host := processors.host_processor(tx, row.node)):
+            set_saved_processor(tx, row.id, GuestProcessor(model=HOST_MODEL, machine_type="").started_on(host))

@@ -30,8 +30,7 @@ def decode_options(text: str | None) -> VmOptions:
 
 def get_options(db: Reader | Tx, vm: str) -> VmOptions:
     """Return the options of a VM."""
-    row = db.one("SELECT options FROM vm_option WHERE vm = ?", (vm,)) if db.level > 1 else None
-    return decode_options(row["options"] if row else None)
+    return decode_options(db.value("SELECT options FROM vm_option WHERE vm = ?", (vm,)))
 
 
 def store_options(tx: Tx, vm: str, options: VmOptions) -> None:

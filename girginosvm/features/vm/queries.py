@@ -43,7 +43,8 @@ _STATE: Final = """CASE
 _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS state,
   ifnull(found.reason, '') AS reason, vm.power AS desired, node.name AS node_name, vm.node, vm.vcpu, vm.memory_bytes,
   ifnull((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = vm.id), 0) AS disk_bytes,
-  ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '') AS addresses,
+  ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '')
+    || ifnull((SELECT ' ' || group_concat(text, ' ') FROM lease6 WHERE lease6.vm = vm.id), '') AS addresses,
   ifnull((SELECT group_concat(mac, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id), '') AS macs,
   ifnull((SELECT group_concat(network.name, ' ' ORDER BY vm_nic.n) FROM vm_nic
     JOIN network ON network.id = vm_nic.network WHERE vm_nic.vm = vm.id), '') AS network,
@@ -55,7 +56,8 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS 
     (SELECT max(created_at_ms) FROM operation WHERE subject_id = vm.id AND operation.generation = vm.generation)
   END AS asked_at_ms, vm.generation > ifnull(found.generation, 0) AS due, 1 AS ours,
   vm.generation, ifnull(found.problem_code, '') AS problem_code,
-  ifnull(found.problem, '') AS problem, vm.created_at_ms, '' AS plan"""
+  ifnull(found.problem, '') AS problem, vm.created_at_ms,
+  ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '') AS plan"""
 _MANAGED: Final = f"""SELECT {_COLUMNS} FROM vm
   LEFT JOIN vm_found found ON found.vm = vm.id LEFT JOIN node ON node.id = vm.node"""
 _UNMANAGED: Final = """SELECT f.id, f.created_index, f.name, '' , 'foreign', f.state, '', node.name, f.node, f.vcpu,
@@ -150,15 +152,6 @@ class _Overlay(msgspec.Struct, frozen=True):
 
     stale_nodes: frozenset[str]
     duplicates: dict[str, ErrorInfo]
-
-
-def _managed(reader: Reader) -> str:
-    """``_MANAGED``, with IPv6 addresses and plans from feature level 2 on."""
-    ipv6 = " || ifnull((SELECT ' ' || group_concat(text, ' ') FROM lease6 WHERE lease6.vm = vm.id), '')"
-    plan = "ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '')"
-    if reader.level < 2:
-        return _MANAGED
-    return _MANAGED.replace(" AS addresses", f"{ipv6} AS addresses").replace("'' AS plan", f"{plan} AS plan")
 
 
 def _overlay(reader: Reader) -> _Overlay:
@@ -274,7 +267,7 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
     foreign: Annotated[bool, field("Include unmanaged VMs.")] = False
 
     def fetch(self, reader: Reader) -> Vms:
-        sql = f"{_managed(reader)} UNION ALL {_UNMANAGED}" if self.foreign else _managed(reader)
+        sql = f"{_MANAGED} UNION ALL {_UNMANAGED}" if self.foreign else _MANAGED
         overlay = _overlay(reader)
         rows, cursor = fetch_page(
             reader,
@@ -306,7 +299,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> VmDetail:
         overlay = _overlay(reader)
         row = reader.load_one(
-            _ListedVm, f"SELECT * FROM ({_managed(reader)}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm)
+            _ListedVm, f"SELECT * FROM ({_MANAGED}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm)
         )
         if row is None:
             raise NotFound("vm-missing", f"there is no VM {self.vm}")
@@ -325,7 +318,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             machine_type=processor.machine_type,
             pinning=find_pinning(reader, self.vm, row.node),
             adopted=details.adopted,
-            restart_needed=reader.level > 1 and bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),
+            restart_needed=bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),
             ssh_keys=msgspec.json.decode(details.ssh_keys),
             notes=details.notes,
             anti_affinity=details.anti_affinity,

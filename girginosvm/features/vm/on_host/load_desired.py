@@ -111,7 +111,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
     )
     if reader.level < 2:  # there are no commands yet to withdraw a request or to report the size of a disk
         rows, unmeasured = [msgspec.structs.replace(row, asked_ms=0) for row in rows], {}
-    extras = _extras(reader, context, condition, value) if reader.level > 1 else {}
+    extras = _extras(reader, context, condition, value)
     return tuple(
         msgspec.structs.replace(
             _desired_vm(row, disks.get(row.id, []), nics.get(row.id, []), context, image_directory),
@@ -146,7 +146,7 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
         extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
     for vm, tuning in tunings_on(reader, context.node).items():
         extras[vm]["tuning"] = tuning
-    for row in rows_of("vm_processor") if reader.level >= processors.LEVEL else ():
+    for row in rows_of("vm_processor"):
         extras[row["vm"]]["processor"] = processors.to_settings(row)
         extras[row["vm"]]["reported_processor"] = processors.decode_guest(row["observed"])
     return extras
@@ -259,8 +259,6 @@ def _nic(row: dict[str, Any]) -> DesiredNic:
 def moving_vms(reader: Reader, node: str) -> tuple[frozenset[str], frozenset[str]]:
     """The ids of VMs that are leaving ``node`` or wait there until an old guest is removed, and of those of which the
     node has something besides: because they arrive, or have left."""
-    if reader.level < 2:
-        return frozenset(), frozenset()
     leaving = reader.column(
         "SELECT vm FROM vm_migration WHERE source = ? AND state = 'copying' "
         "UNION SELECT vm FROM vm_leftover WHERE node = ? AND moved = ? ORDER BY vm",

@@ -11,7 +11,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, plan_snapshot
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.options import get_options, store_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
@@ -31,7 +31,7 @@ class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
             self.snapshot.complete(tx, vm, result)
         options = get_options(tx, vm.id)
         store_options(tx, vm.id, msgspec.structs.replace(options, instance=options.instance + 1, network_only=True))
-        tx.execute("UPDATE vm SET reboots = reboots + 1, reboot_force = 0 WHERE id = ?", (vm.id,))
+        rows.request_reboot(tx, vm.id)
         tx.event("vm.network-reset", "vm", vm.id, event_text("vm.network-reset", name=vm.name))
         return True
 

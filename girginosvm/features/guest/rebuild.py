@@ -14,10 +14,10 @@ from girginosvm.features.hardware.disks import get_changeable_vm
 from girginosvm.features.image import service as images
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
 from girginosvm.features.vm.options import get_options, store_options
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
@@ -37,13 +37,14 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
     purge: bool
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        old = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm.id,))[0]
-        storage.release_disk(tx, vm, old, purge=self.purge)
+        old = disks_of(tx, vm.id)[0]
+        rows.release_disk(tx, vm, old, purge=self.purge)
         new = {"path": self.path, "size_bytes": self.size_bytes, "image": self.image, "image_format": self.image_format}
-        tx.insert("vm_disk", **old | new)
-        tx.execute(
-            "UPDATE vm SET image = ?, image_name = ?, firmware = ?, user_data = ifnull(?, user_data) WHERE id = ?",
-            (self.image, self.image_name, self.firmware, find_draft(tx, vm.id), vm.id),
+        rows.insert_disk(tx, msgspec.structs.replace(old, **new))
+        draft = find_draft(tx, vm.id)
+        user_data = vm.user_data if draft is None else draft
+        rows.update_vm(
+            tx, vm.id, image=self.image, image_name=self.image_name, firmware=self.firmware, user_data=user_data
         )
         tx.execute("DELETE FROM user_data_draft WHERE vm = ?", (vm.id,))
         options = get_options(tx, vm.id)
@@ -79,14 +80,14 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         if not self.confirm:
             raise SafetyCheckFailed("confirm-missing", f"this replaces the system of VM {row.name}", hint="--confirm")
         image = images.get_disk_image(tx, self.image or row.image)
-        old = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))[0]
-        size_bytes, firmware = max(old["size_bytes"], images.min_disk_gb(image) * GIB), image.firmware
-        require_space(tx, row.node, old["pool"], size_bytes)
+        old = disks_of(tx, self.vm)[0]
+        size_bytes, firmware = max(old.size_bytes, images.min_disk_gb(image) * GIB), image.firmware
+        require_space(tx, row.node, old.pool, size_bytes)
         require_capacity(tx, row, memory_bytes=0, firmware=firmware)
         require_uefi(firmware or row.firmware, get_options(tx, self.vm))
         images.request_copy(tx, image.id, row.node)
         task = RebuildTask(
-            path=target_path(storage.get_pool(tx, old["pool"]).path, self.vm, 0, row.generation + 1, old["format"]),
+            path=target_path(storage.get_pool(tx, old.pool).path, self.vm, 0, row.generation + 1, old.format),
             size_bytes=size_bytes,
             image=image.id,
             image_name=image.name,

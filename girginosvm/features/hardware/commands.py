@@ -15,7 +15,7 @@ from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
@@ -211,13 +211,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     def _set_labels(self, tx: Tx, row: Vm) -> None:
         if self.name not in (None, row.name):
             check_name_free(tx, row.project, self.name or "")
-            tx.execute("UPDATE replica_set SET name = ? WHERE vm = ?", (self.name, self.vm))
+            replicas.rename(tx, self.vm, self.name)
         tags = None if self.tags is None else msgspec.json.encode(self.tags).decode()
-        tx.execute(
-            "UPDATE vm SET name = ifnull(?, name), tags = ifnull(?, tags), notes = ifnull(?, notes), "
-            "external_id = ifnull(?, external_id) WHERE id = ?",
-            (self.name, tags, self.notes, self.external_id, self.vm),
-        )
+        labels = {"name": self.name, "tags": tags, "notes": self.notes, "external_id": self.external_id}
+        rows.update_vm(tx, self.vm, **{name: value for name, value in labels.items() if value is not None})
 
     def _options(self, tx: Tx, row: Vm, plan: Plan | None) -> VmOptions:
         options = get_options(tx, self.vm)

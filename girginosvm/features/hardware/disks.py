@@ -12,11 +12,10 @@ from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_space
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.service import OperationStarted
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MAX_DISKS: Final = 16
@@ -25,15 +24,15 @@ Number = Annotated[int, field("Number of the disk, as `vm show` has it; the firs
 
 
 def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Vm:
-    """The row of a VM whose disks can be changed. ``what`` continues "the VM cannot"."""
+    """Return a VM whose disks can be changed. ``what`` continues "the VM cannot"."""
     row = tasks.get_own_vm(tx, vm)
     replicas.require_local_disks(tx, row, what)
     require_no_snapshots(tx, row, what)
     return row
 
 
-def _get_disk(tx: Tx, row: Vm, number: int) -> Row:
-    disk = tx.one("SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row.id, number))
+def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
+    disk = tx.load_one(Disk, "SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row.id, number))
     if disk is None:
         hint = f"girginosvm vm show {row.name} lists its disks"
         raise NotFound("disk-missing", f"VM {row.name} has no disk {number}", hint=hint)
@@ -48,13 +47,13 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
     number: int
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        size = format_size(_get_disk(tx, vm, self.number)["size_bytes"])
+        size = format_size(_get_disk(tx, vm, self.number).size_bytes)
         text = event_text("vm.disk-added", name=vm.name, number=self.number, size=size)
         tx.event("vm.disk-added", "vm", vm.id, text)
         return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
-        tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm.id, self.number))
+        rows.delete_disk(tx, vm.id, self.number)
 
 
 @action(
@@ -77,15 +76,14 @@ class AddDisk(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_changeable_vm(tx, self.vm)
-        disks = tx.all("SELECT n, pool FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
-        number = min(set(range(MAX_DISKS + 1)) - {disk["n"] for disk in disks})
+        disks = disks_of(tx, self.vm)
+        number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks})
         if number == MAX_DISKS:
             raise Conflict("too-many-devices", f"VM {row.name} has {MAX_DISKS} disks, which is the limit")
-        pool = storage.get_pool(tx, self.pool or disks[0]["pool"])
+        pool = storage.get_pool(tx, self.pool or disks[0].pool)
         require_space(tx, row.node, pool.id, self.size_gb * GIB)
         disk_format = default_format(pool.path)
-        tx.insert(
-            "vm_disk",
+        disk = Disk(
             vm=self.vm,
             n=number,
             pool=pool.id,
@@ -94,8 +92,9 @@ class AddDisk(Command, frozen=True, kw_only=True):
             size_bytes=self.size_gb * GIB,
             image="",
             image_format="",
-            full_copy=1,
+            full_copy=True,
         )
+        rows.insert_disk(tx, disk)
         return tasks.start_task(tx, row, AttachDiskTask(number=number))
 
 
@@ -108,13 +107,13 @@ class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
     old_bytes: int
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        size = format_size(_get_disk(tx, vm, self.number)["size_bytes"])
+        size = format_size(_get_disk(tx, vm, self.number).size_bytes)
         text = event_text("vm.disk-enlarged", name=vm.name, number=self.number, size=size)
         tx.event("vm.disk-enlarged", "vm", vm.id, text)
         return False
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
-        tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (self.old_bytes, vm.id, self.number))
+        rows.resize_disk(tx, vm.id, self.number, self.old_bytes)
 
 
 @action(
@@ -138,15 +137,15 @@ class GrowDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_changeable_vm(tx, self.vm)
         disk, size_bytes = _get_disk(tx, row, self.number), self.size_gb * GIB
-        if size_bytes < disk["size_bytes"]:
-            detail = f"the disk has {format_size(disk['size_bytes'])} and cannot be made smaller"
+        if size_bytes < disk.size_bytes:
+            detail = f"the disk has {format_size(disk.size_bytes)} and cannot be made smaller"
             raise Invalid("disk-too-small", detail, errors=(FieldError("/size_gb", detail),))
-        if lvm_names(disk["path"])[0]:
+        if lvm_names(disk.path)[0]:
             hint = f"add another disk: girginosvm vm disk add {row.name} --size SIZE"
             raise Conflict("disk-unsupported", "a disk on LVM cannot be enlarged", hint=hint)
-        require_space(tx, row.node, disk["pool"], size_bytes - disk["size_bytes"])
-        tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (size_bytes, self.vm, self.number))
-        return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk["size_bytes"]))
+        require_space(tx, row.node, disk.pool, size_bytes - disk.size_bytes)
+        rows.resize_disk(tx, self.vm, self.number, size_bytes)
+        return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk.size_bytes))
 
 
 class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
@@ -158,7 +157,7 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     purge: bool
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        storage.release_disk(tx, vm, _get_disk(tx, vm, self.number), purge=self.purge)
+        rows.release_disk(tx, vm, _get_disk(tx, vm, self.number), purge=self.purge)
         tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
         return True
 
@@ -185,7 +184,7 @@ class DetachDisk(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_changeable_vm(tx, self.vm)
-        if _get_disk(tx, row, self.number)["n"] == 0:
+        if _get_disk(tx, row, self.number).n == 0:
             hint = f"to replace it: girginosvm vm rebuild {row.name}"
             raise Conflict("disk-unsupported", "the first disk of a VM cannot be removed", hint=hint)
         return tasks.start_task(tx, row, DetachDiskTask(number=self.number, purge=self.purge))

@@ -10,9 +10,9 @@ from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.desired_state import tap_name
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Nic, Vm, nics_of
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
@@ -21,7 +21,7 @@ MAX_INTERFACES: Final = 8
 
 def _delete_interface(tx: Tx, vm: str, mac: str) -> None:
     networks.release(tx, vm, mac=mac)
-    tx.execute("DELETE FROM vm_nic WHERE mac = ?", (mac,))
+    rows.delete_nic(tx, mac)
 
 
 class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
@@ -61,7 +61,7 @@ class AddInterface(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = tasks.get_own_vm(tx, self.vm)
-        used = {nic["n"] for nic in tx.all("SELECT n FROM vm_nic WHERE vm = ? ORDER BY n", (self.vm,))}
+        used = {nic.n for nic in nics_of(tx, self.vm)}
         number = min(set(range(MAX_INTERFACES + 1)) - used)
         if number == MAX_INTERFACES:
             raise Conflict("too-many-devices", f"VM {row.name} has {MAX_INTERFACES} interfaces, which is the limit")
@@ -75,7 +75,7 @@ class AddInterface(Command, frozen=True, kw_only=True):
         addresses = {"address": self.address, "address6": self.address6}
         nic = networks.lease(tx, self.network, vm=self.vm, nic=number, project=row.project, **addresses)
         tap = tap_name(self.vm, number)
-        tx.insert("vm_nic", vm=self.vm, n=number, network=self.network, mac=nic.mac, address=nic.address, tap=tap)
+        rows.insert_nic(tx, Nic(vm=self.vm, n=number, network=self.network, mac=nic.mac, address=nic.address, tap=tap))
         return tasks.start_task(tx, row, AttachInterfaceTask(mac=nic.mac))
 
 

@@ -111,6 +111,11 @@ def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None
     remove_replicas(tx, vm)
 
 
+def rename(tx: Tx, vm: str, name: str) -> None:
+    """Record the new name of a VM. Its replicas keep the name, since they may outlast the VM."""
+    tx.execute("UPDATE replica_set SET name = ? WHERE vm = ?", (name, vm))
+
+
 def require_no_replicas(tx: Tx, row: VmView) -> None:
     """Raise an error when a VM has replicated disks, or still had them a moment ago."""
     if replica_nodes(tx, row.id):

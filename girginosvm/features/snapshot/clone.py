@@ -18,12 +18,11 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot import service
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Disk, Nic, Vm, disks_of, nics_of
 from girginosvm.features.vm.requirements import with_processor, with_requirements
-from girginosvm.features.vm.rows import check_name_free, insert_vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
 from girginosvm.state.tx import Tx
 
@@ -41,7 +40,7 @@ class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
         return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
-        tx.execute("UPDATE vm SET doomed = 'purge', generation = generation + 1 WHERE id = ?", (vm.id,))
+        rows.next_generation(tx, vm.id, doomed="purge")
 
 
 class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
@@ -85,7 +84,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         source = tasks.get_own_vm(tx, self.vm)
-        check_name_free(tx, source.project, self.name)
+        rows.check_name_free(tx, source.project, self.name)
         is_temporary = not self.snapshot and supports_snapshots(tx, self.vm)
         if not (self.snapshot or is_temporary) and (source.power == "on" or tasks.has_guest(tx, self.vm)):
             detail = f"VM {source.name} can only be cloned while it is off: its disks cannot have snapshots"
@@ -98,11 +97,11 @@ class CloneVm(Command, frozen=True, kw_only=True):
         return tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
 
     def _insert_clone(self, tx: Tx, source: Vm, clone: str) -> None:
-        disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
-        pool = storage.pool_capacity(tx, disks[0]["pool"])
+        disks = disks_of(tx, self.vm)
+        pool = storage.pool_capacity(tx, disks[0].pool)
         request = PlacementRequest(
             memory_bytes=source.memory_bytes,
-            disk_bytes=sum(disk["size_bytes"] for disk in disks),
+            disk_bytes=sum(disk.size_bytes for disk in disks),
             pool=pool.name,
             firmware=source.firmware,
             node=source.node,
@@ -112,7 +111,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         request = with_processor(tx, with_requirements(tx, request, options, demand), processor)
         save_placement(tx, clone, source.node, 1, nodes.place(tx, request, pool.nodes, {}).candidates)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
-        insert_vm(
+        rows.insert_vm(
             tx,
             clone,
             name=self.name,
@@ -125,13 +124,24 @@ class CloneVm(Command, frozen=True, kw_only=True):
         )
         for number, disk in enumerate(disks):
             disk_format = default_format(pool.path)
-            columns = {"path": disk_path(pool.path, f"{clone}-{number}", disk_format), "format": disk_format}
-            columns |= {"pool": disks[0]["pool"], "size_bytes": disk["size_bytes"], "image": "", "image_format": ""}
-            tx.insert("vm_disk", vm=clone, n=number, full_copy=1, **columns)
-        for number, nic in enumerate(tx.all("SELECT network FROM vm_nic WHERE vm = ? ORDER BY n", (self.vm,))):
-            lease = networks.lease(tx, nic["network"], vm=clone, nic=number, project=source.project)
+            copy = Disk(
+                vm=clone,
+                n=number,
+                pool=disks[0].pool,
+                path=disk_path(pool.path, f"{clone}-{number}", disk_format),
+                format=disk_format,
+                size_bytes=disk.size_bytes,
+                image="",
+                image_format="",
+                full_copy=True,
+            )
+            rows.insert_disk(tx, copy)
+        for number, nic in enumerate(nics_of(tx, self.vm)):
+            lease = networks.lease(tx, nic.network, vm=clone, nic=number, project=source.project)
             tap = tap_name(clone, number)
-            tx.insert("vm_nic", vm=clone, n=number, mac=lease.mac, address=lease.address, tap=tap, **nic)
+            rows.insert_nic(
+                tx, Nic(vm=clone, n=number, network=nic.network, mac=lease.mac, address=lease.address, tap=tap)
+            )
         firewalls.copy_policy(tx, self.vm, clone)
         kept = VmOptions(limits=options.limits, plan=options.plan, secure_boot=options.secure_boot, tpm=options.tpm)
         store_options(tx, clone, kept)

@@ -17,10 +17,10 @@ from girginosvm.features.snapshot.queries import SnapshotRef
 from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.storage import service as storage
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm import tasks
+from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
@@ -100,8 +100,8 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
 
 def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: bool = False) -> CreateSnapshotTask:
     """Check everything, and change nothing. Without a name, the snapshot is named after the time."""
-    disks = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (vm.id,))
-    if not supports_snapshots(tx, vm.id) or len({disk["pool"] for disk in disks}) > 1:
+    disks = disks_of(tx, vm.id)
+    if not supports_snapshots(tx, vm.id) or len({disk.pool for disk in disks}) > 1:
         detail = f"VM {vm.name} cannot have snapshots: its disks must be unreplicated files in one storage pool"
         raise Conflict("snapshot-unsupported", detail)
     name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
@@ -115,8 +115,8 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm.id,)):
         detail = f"cannot save the memory of VM {vm.name}: it has changes that need a restart"
         raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
-    available_bytes = require_space(tx, vm.node, disks[0]["pool"], vm.memory_bytes if memory else 0)
-    snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0]["pool"]).path
+    available_bytes = require_space(tx, vm.node, disks[0].pool, vm.memory_bytes if memory else 0)
+    snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0].pool).path
     memory_path = f"{directory}/{vm.id}-{snapshot}.memory" if memory else ""
     return CreateSnapshotTask(
         id=snapshot, name=name, note=note, memory_path=memory_path, available_bytes=available_bytes
@@ -171,7 +171,7 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
         """Some disks may have been reverted. Then the VM must not start by itself."""
-        tx.execute("UPDATE vm SET power = 'off', generation = generation + 1 WHERE id = ?", (vm.id,))
+        rows.next_generation(tx, vm.id, power="off")
 
 
 @action(
@@ -202,8 +202,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
             raise Conflict("snapshot-unsupported", detail, hint="--no-memory reverts the disks, and boots from them")
         if memory_path:
             _require_processor(tx, row, snapshot)
-            columns = "power = 'on', stop_mode = '', stop_by_ms = 0, generation = generation + 1"
-            tx.execute(f"UPDATE vm SET {columns} WHERE id = ?", (self.vm,))
+            rows.next_generation(tx, self.vm, power="on", stop_mode="", stop_by_ms=0)
         task = RevertSnapshotTask(id=snapshot.id, name=snapshot.name, memory_path=memory_path)
         return tasks.start_task(tx, row, task)
 

@@ -61,7 +61,7 @@ class Nic(Record, frozen=True, kw_only=True):
     mac: str
     address: str
     tap: str
-    bridge: str
+    bridge: str = ""
 
 
 class Observed(Record, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""Inserts the rows of a new VM, whether it is created, adopted or imported with its node."""
+"""Writes the rows of VMs, their disks and their network interfaces. Other features change them only through this."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.records import Disk, Nic, Vm
 from girginosvm.state.tx import Tx
 
 # Columns of a VM for which nothing was requested yet, and optional ones.
@@ -64,3 +65,51 @@ def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None
         if image is not None:
             columns |= {"image": retained.image, "image_format": image["format"], "full_copy": 0}
     tx.insert("vm_disk", vm=vm, n=n, path=path, **columns)
+
+
+def update_vm(tx: Tx, vm: str, **columns: str | int) -> None:
+    """Change columns of a VM. Its node acts on them only at the next generation."""
+    if columns:
+        assignments = ", ".join(f"{name} = ?" for name in columns)
+        tx.execute(f"UPDATE vm SET {assignments} WHERE id = ?", (*columns.values(), vm))
+
+
+def next_generation(tx: Tx, vm: str, **columns: str | int) -> None:
+    """Change the desired state of a VM, without an operation that waits for its node."""
+    update_vm(tx, vm, **columns)
+    tx.execute("UPDATE vm SET generation = generation + 1 WHERE id = ?", (vm,))
+
+
+def request_reboot(tx: Tx, vm: str) -> None:
+    """Let the guest of a VM reboot at the next generation."""
+    tx.execute("UPDATE vm SET reboots = reboots + 1, reboot_force = 0 WHERE id = ?", (vm,))
+
+
+def insert_disk(tx: Tx, disk: Disk) -> None:
+    """Insert a disk that girginosvm creates. A trigger books its size in its pool."""
+    tx.insert("vm_disk", **msgspec.structs.asdict(disk))
+
+
+def resize_disk(tx: Tx, vm: str, n: int, size_bytes: int) -> None:
+    """Set the size of a disk."""
+    tx.execute("UPDATE vm_disk SET size_bytes = ? WHERE vm = ? AND n = ?", (size_bytes, vm, n))
+
+
+def delete_disk(tx: Tx, vm: str, n: int) -> None:
+    """Delete the row of a disk. Its volume stays on the host, if there is one."""
+    tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm, n))
+
+
+def release_disk(tx: Tx, vm: Vm, disk: Disk, *, purge: bool) -> None:
+    """Take a disk from a VM that no longer uses it. It is retained, or with ``purge`` deleted by its node."""
+    storage.release_disk(tx, vm, msgspec.structs.asdict(disk), purge=purge)
+
+
+def insert_nic(tx: Tx, nic: Nic) -> None:
+    """Insert a network interface. Its address must be leased already."""
+    tx.insert("vm_nic", **msgspec.structs.asdict(nic))
+
+
+def delete_nic(tx: Tx, mac: str) -> None:
+    """Delete a network interface."""
+    tx.execute("DELETE FROM vm_nic WHERE mac = ?", (mac,))

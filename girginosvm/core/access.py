@@ -35,6 +35,11 @@ class Actor(msgspec.Struct, frozen=True):
     role: Role
     address: str = ""
 
+    @property
+    def is_node(self) -> bool:
+        """Whether a node acts on its own. When it acts for a user, ``kind`` is ``node``, but ``id`` is the user's."""
+        return self.id.startswith("node:")
+
 
 # Only the platform itself has permissions with this verb, never a user or an API token.
 _REPORT_VERB: Final = "report"

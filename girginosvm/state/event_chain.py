@@ -33,20 +33,20 @@ class ChainHead(NamedTuple):
 def append_events(db: apsw.Connection, tx: Tx, head: ChainHead) -> ChainHead:
     """Write the events of a command at the end of the chain. Returns its new head."""
     number, chain = head
-    for event in tx.events:
+    for event, requester in tx.events.final_events():
         row = (
             tx.index,
             number,
             tx.new_id(),
             tx.log_time_ms,
             event.kind,
-            event.noun,
-            event.subject_id,
+            event.subject.noun,
+            event.subject.id,
             event.text,
-            tx.actor.id,
-            tx.actor.name,
-            tx.actor.address,
-            tx.reason,
+            requester.actor_id,
+            requester.name,
+            requester.address,
+            requester.reason,
             tx.node,
             msgspec.json.encode(event.fields, order="deterministic").decode(),
         )

@@ -16,7 +16,7 @@ from typing import Any, Final
 import apsw
 
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.texts import messages
+from girginosvm.core.texts.stored_messages import decode_text
 
 # Functions whose result may differ between two replicas. Column defaults may not use them either.
 _NONDETERMINISTIC_FUNCTIONS: Final = frozenset(
@@ -178,7 +178,7 @@ def _pad_numbers(*arguments: Any) -> str:
 def _shown_event_text(*arguments: Any) -> str:
     """The text of an event as users see it, from its kind and its stored text."""
     kind, text = map(str, arguments)
-    return messages.shown_text(text, messages.parse_message(text, f"event.{kind}"))
+    return decode_text(text, f"event.{kind}")
 
 
 def _use_stable_query_plans(db: apsw.Connection) -> None:

@@ -14,6 +14,9 @@ from girginosvm.core import ids
 from girginosvm.core.access import Actor
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Problem
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.stored_messages import encode_message
+from girginosvm.state.event_buffer import Event, EventBuffer, Requester, Subject
 from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.records import Database
 from girginosvm.state.sqlite import fetch_all
@@ -23,16 +26,6 @@ from girginosvm.state.sqlite import fetch_all
 def _insert_statement(table: str, columns: tuple[str, ...]) -> str:
     """Cached: names come from the code, so there are as many statements as inserts in it."""
     return f"INSERT INTO {table} ({', '.join(columns)}) VALUES ({', '.join('?' * len(columns))})"
-
-
-class Event(msgspec.Struct, frozen=True):
-    """An event that a command has logged, before it gets its place in the event chain."""
-
-    kind: str
-    noun: str
-    subject_id: str
-    text: str
-    fields: dict[str, Any]
 
 
 class Tx(Database):
@@ -66,7 +59,8 @@ class Tx(Database):
         self.log_time_ms = at_ms
         self.node = node  # where the request came in
         self.node_tables = node_tables  # rows of these tables are removed with the node in their column ``node``
-        self.events: list[Event] = []
+        actor = envelope.actor
+        self.events = EventBuffer(Requester(actor.id, actor.name, actor.address, envelope.reason))
         self.halted_node = ""
 
     @property
@@ -91,14 +85,14 @@ class Tx(Database):
     @contextmanager
     def savepoint(self) -> Iterator[None]:
         """Undo the rows and events of the block if it raises a ``Problem``, so that the command can continue."""
-        event_count = len(self.events)
+        mark = self.events.mark()
         self._control("SAVEPOINT part")
         try:
             yield
         except Problem:
             self._control("ROLLBACK TO part")
             self._control("RELEASE part")
-            del self.events[event_count:]
+            self.events.roll_back(mark)
             raise
         self._control("RELEASE part")
 
@@ -144,9 +138,13 @@ class Tx(Database):
         after that either."""
         self.halted_node = node
 
-    def event(self, kind: str, resource: str, subject_id: str, text: str, **fields: Any) -> None:
+    def event(self, kind: str, resource: str, subject_id: str, text: Message | str, **fields: Any) -> None:
         """Log an event. It is dropped if the command fails."""
-        self.events.append(Event(kind, resource, subject_id, text, fields))
+        self.events.add(Event(kind, Subject(resource, subject_id), encode_message(text, self.level), fields))
+
+    def fallback_event(self, kind: str, subject: Subject, text: Message) -> None:
+        """Log an event, unless the command logs another one about the same subject."""
+        self.events.add(Event(kind, subject, encode_message(text, self.level), {}, is_fallback=True))
 
     def prune_events(self, before_ms: int, limit: int) -> PruneResult | None:
         """Delete the oldest events, those before ``before_ms``, at most ``limit``. None if there were none.

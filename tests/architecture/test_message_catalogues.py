@@ -166,7 +166,7 @@ def test_stored_texts_belong_to_messages() -> None:
 
 def test_event_is_stored_in_released_wording_and_shown_in_present_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(core.MESSAGES, "event.vm.created", "VM {name} was created from image {image}")
-    stored = core.event_text("vm.created", name="web", image="debian")
+    stored = core.event_text("vm.created", name="web", image="debian").stored_text
     assert stored == "created machine web from debian"  # hashed in the event log of every node
     assert core.shown_text(stored, core.parse_message(stored, "event.vm.created")) == (
         "VM web was created from image debian"

@@ -94,6 +94,7 @@ class Engine:
         request_id: str = "",
         node: str = NODE,
         actor: Actor = ADMIN,
+        reason: str = "",
         seen: tuple[ExpectedRows, ...] = (),
     ) -> Any:
         """Apply a command. Returns its result as plain data, or raises its problem."""
@@ -103,7 +104,7 @@ class Engine:
         envelope = Envelope(
             request_id or ids.uuid7(at_ms, index.to_bytes(10)),
             actor,
-            "",
+            reason,
             type(command).action.name,
             said.version,
             msgspec.Raw(said.body),
@@ -121,6 +122,13 @@ class Engine:
     def rows(self, sql: str, *params: Any) -> list[dbs.Row]:
         """The rows of a query."""
         return dbs.fetch_all(self.reader_db, sql, params)
+
+    def event_texts(self, kind: str) -> list[str]:
+        """The English texts of the events whose kind matches an SQL pattern, oldest first."""
+        rows = self.rows(
+            "SELECT shown_event(kind, text) AS text FROM event WHERE kind LIKE ? ORDER BY log_index, n", kind
+        )
+        return [row["text"] for row in rows]
 
     @property
     def reader(self) -> Reader:

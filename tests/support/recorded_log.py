@@ -18,6 +18,7 @@ from girginosvm.features.auth import commands as auth
 from girginosvm.features.auth import sessions as auth_sessions
 from girginosvm.features.auth import token_commands as auth_tokens
 from girginosvm.features.auth.tokens import digest
+from girginosvm.features.batch.commands import MigrateVms
 from girginosvm.features.cluster.commands import InitCluster, RaiseFeatureLevel, StoreKeyFingerprint
 from girginosvm.features.event.commands import PruneHistory, SetRetention
 from girginosvm.features.image.commands import PullImage, RecordImage, RemoveImage, ReportImage
@@ -314,7 +315,7 @@ def _record_evacuation(log: LogRecorder, vm: str) -> None:
     )
     log.run(ReportLeftover(vm=vm, node="n2", generation=4), node="n2")
     log.report_vm(vm, "running", observed_generation=5)
-    log.run(MigrateVm(vm=vm))
+    log.run(MigrateVms(vms=(vm,)))
     log.run(
         EndMigration(vm=vm, node=NODE, generation=5, problem_code="libvirt-refused", problem="the connection was lost")
     )

@@ -88,6 +88,7 @@ def _take_over(log: LogRecorder, vm: str) -> None:
     log.expect_refusal("vm-required", RecoverReplicas(discard=OTHER))
     log.expect_refusal("replica-in-use", RecoverReplicas(vm=vm, discard=NODE))
     log.run(RecoverReplicas())
+    log.run(RecoverReplicas(vm=vm))
     log.run(RecoverReplicas(vm=vm, discard=OTHER), actor=ADA)
     _report_copies(log, vm)
 

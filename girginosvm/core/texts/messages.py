@@ -198,9 +198,9 @@ def _stored_template(code: str) -> str:
     return STORED_TEXTS.get(code) or MESSAGES[code]
 
 
-def event_text(code: str, /, **values: str | int | list[Message]) -> str:
-    """The text of an event for the event log. ``code`` is a key of the manifest's ``event_messages``."""
-    return Message(f"event.{code}", values).stored_text
+def event_text(code: str, /, **values: str | int | list[Message]) -> Message:
+    """Create the message of an event. ``code`` is a key of the manifest's ``event_messages``."""
+    return Message(f"event.{code}", values)
 
 
 def format_value(value: str | int | list[Message]) -> str | int:

@@ -7,6 +7,7 @@ from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster import responses
 from girginosvm.features.event import service as events
@@ -112,7 +113,12 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True):
         migrations = tx.raise_level(self.level, self.steps)
         text = event_text("cluster.level-raised", level=self.level, why=[decision.message])
         tx.event(
-            "cluster.level-raised", "cluster", "", text[:_MAX_EVENT_LENGTH], level=self.level, migrations=migrations
+            "cluster.level-raised",
+            "cluster",
+            "",
+            encode_message(text, tx.level, max_length=_MAX_EVENT_LENGTH),
+            level=self.level,
+            migrations=migrations,
         )
         return {"level": self.level, "migrations": migrations}
 
@@ -169,7 +175,7 @@ class RecordRecovery(Command, frozen=True, kw_only=True):
             "cluster.recovered",
             "cluster",
             self.recovery,
-            text[:_MAX_EVENT_LENGTH],
+            encode_message(text, tx.level, max_length=_MAX_EVENT_LENGTH),
             gone=[member.id for member in self.gone],
             rejoin=[member.id for member in self.rejoin],
             last_index=self.last_index,

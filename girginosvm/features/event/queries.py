@@ -8,7 +8,7 @@ from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.action import ChunkedQuery, ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import parse_message, shown_text
+from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.auth import service as auth
 from girginosvm.features.event.responses import Event, Events, VerifyResult
 from girginosvm.features.event.service import Retention, retention
@@ -61,7 +61,7 @@ def _to_events(reader: Reader, rows: list[dict[str, object]]) -> tuple[Event, ..
 
 def _to_event(row: dict[str, object], actor_kind: str, node: str) -> Event:
     kind, text = str(row["kind"]), str(row["text"])
-    message = parse_message(text, f"event.{kind}")
+    message = decode_message(text, f"event.{kind}")
     return Event(
         id=str(row["id"]),
         index=int(str(row["log_index"])),
@@ -69,7 +69,7 @@ def _to_event(row: dict[str, object], actor_kind: str, node: str) -> Event:
         kind=kind,
         noun=str(row["noun"]),
         subject_id=str(row["subject_id"]),
-        text=shown_text(text, message),
+        text=message.text if message else text,
         text_said=message,
         actor=str(row["actor_name"]),
         why=str(row["why"]),

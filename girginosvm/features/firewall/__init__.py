@@ -41,6 +41,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     starts_without_quorum=True,
     event_messages={
+        "firewall.set-asked": "a reload of the firewall of VM {name} was requested",
         "vm.firewall-set": "the firewall of VM {name} was changed",
         "vm.firewall-confirmed": "the new firewall rules of VM {name} were confirmed",
         "vm.firewall-expired": "the new firewall rules of VM {name} were not confirmed; the earlier ones apply again",

@@ -25,6 +25,10 @@ MANIFEST: Final = Feature(
     schema=cloud_init.CHANGES,
     handlers=_handlers,
     event_messages={
+        "vm.rebuild-asked": "a rebuild of VM {name} was requested",
+        "vm.network-reset-asked": "a reset of the network settings of VM {name} was requested",
+        "vm.ssh-key-asked": "addition of SSH keys in VM {name} was requested",
+        "vm.password-asked": "a new password in VM {name} was requested",
         "vm.user-data-set": "user-data for the next rebuild of VM {name} was stored",
         "vm.rebuilt": "VM {name} was rebuilt from image {image}",
         "vm.network-reset": "the network settings of VM {name} were reset",

@@ -41,6 +41,9 @@ MANIFEST: Final = Feature(
     node_tables=("ha_node_policy",),
     reconcilers=_reconcilers,
     event_messages={
+        "vm.unreplicate-asked": "the end of the replication of VM {name} was requested",
+        "vm.reconnect-asked": "a new connection between the copies of the disks of VM {name} was requested",
+        "cluster.reconnect-asked": "new connections between the copies of all replicated disks were requested",
         "cluster.ha-armed": "automatic failover was switched on",
         "cluster.ha-disarmed": "automatic failover was switched off",
         "vm.ha-paused": "failover was paused for VM {name}",

@@ -19,6 +19,7 @@ from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 Target = Annotated[
     str, field("Node for the second copy; empty: the cluster chooses one.", resource="node", max_length=253)
@@ -253,7 +254,18 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
             self._check_discard(tx)
             replicas.discard_copy(tx, self.vm, self.discard)
             return {"vms": 1}
-        return {"vms": tx.execute("UPDATE replica_set SET attempt = attempt + 1 WHERE ? IN ('', vm)", (self.vm,))}
+        count = tx.execute("UPDATE replica_set SET attempt = attempt + 1 WHERE ? IN ('', vm)", (self.vm,))
+        if count:
+            self._log_request(tx)
+        return {"vms": count}
+
+    @since(level=3)
+    def _log_request(self, tx: Tx) -> None:
+        if self.vm:
+            text = event_text("vm.reconnect-asked", name=get_vm(tx, self.vm).name)
+            tx.event("vm.reconnect-asked", "vm", self.vm, text)
+        else:
+            tx.event("cluster.reconnect-asked", "cluster", "", event_text("cluster.reconnect-asked"))
 
     def _check_discard(self, tx: Tx) -> None:
         if not self.vm:

@@ -24,6 +24,11 @@ MANIFEST: Final = Feature(
     ),
     handlers=_handlers,
     event_messages={
+        "vm.disk-add-asked": "a new disk for VM {name} was requested",
+        "vm.disk-resize-asked": "enlargement of a disk of VM {name} was requested",
+        "vm.disk-remove-asked": "removal of a disk from VM {name} was requested",
+        "vm.nic-add-asked": "a new interface for VM {name} was requested",
+        "vm.nic-remove-asked": "removal of an interface from VM {name} was requested",
         "vm.changed": "settings of VM {name} were changed: {what}",
         "vm.disk-added": "VM {name} got disk {number} with {size}",
         "vm.disk-enlarged": "disk {number} of VM {name} was enlarged to {size}",

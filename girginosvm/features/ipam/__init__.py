@@ -37,6 +37,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     starts_without_quorum=True,
     event_messages={
+        "address.announce-asked": "an announcement of the addresses of VM {name} was requested",
         "network.reserved": "{address} was reserved in network {name}",
         "network.released": "{address} was released in network {name}",
         "network.restored": "the missing lease of {address} in network {name} was restored",

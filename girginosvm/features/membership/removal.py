@@ -7,6 +7,7 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.center import service as centers
 from girginosvm.features.membership import service
 from girginosvm.features.membership.removal_preview import check_removable
@@ -45,7 +46,7 @@ class RemoveMember(Command, frozen=True, kw_only=True):
         if service.membership_of(tx, self.member) == "member":
             service.remove_member(tx, self.member, name, tx.reason)
         text = event_text("membership.removed.lost" if vms else "membership.removed", name=name, names=", ".join(vms))
-        tx.event("membership.removed", "membership", self.member, text[:2000])
+        tx.event("membership.removed", "membership", self.member, encode_message(text, tx.level, max_length=2000))
         if tx.version == 1:
             return RemovalResult(self.member, name, vms)
         unreachable = tx.all("SELECT m.name FROM member m JOIN node_away a ON a.node = m.id ORDER BY m.name")

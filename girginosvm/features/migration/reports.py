@@ -111,6 +111,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         state = "state = 'paused', reason = 'migration'"
         tx.execute(f"UPDATE vm_found SET {state} WHERE vm = ? AND state <> 'stopped'", (self.vm,))
         nodes.delete_report_numbers(tx, f"vm {self.vm}")
+        operations.attribute_events(tx, self.vm, generation)
         if target == self.node:
             self._record_new_disks(
                 tx, row["name"], migration, used_replicas=used_replicas, uses_replicas=new[0].is_replicated

@@ -33,4 +33,14 @@ UPDATE operation SET state = 'failed', step = 'failed', problem_code = 'node-rem
 """,
         level=2,
     ),
+    # Who requested the operation, from where and why. ``actor`` has the name.
+    SchemaChange(
+        4,
+        """
+ALTER TABLE operation ADD COLUMN actor_id TEXT NOT NULL DEFAULT '';
+ALTER TABLE operation ADD COLUMN address TEXT NOT NULL DEFAULT '';
+ALTER TABLE operation ADD COLUMN why TEXT NOT NULL DEFAULT '';
+""",
+        level=3,
+    ),
 )

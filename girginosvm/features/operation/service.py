@@ -2,6 +2,7 @@
 
 import msgspec
 
+from girginosvm.features.operation import requesters
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -29,9 +30,19 @@ def running_operations(reader: Reader, node: str) -> tuple[RunningOperation, ...
 
 
 def start(
-    tx: Tx, *, kind: str, resource: str, subject_id: str, name: str, node: str, generation: int, step: str = "accepted"
+    tx: Tx,
+    *,
+    kind: str,
+    resource: str,
+    subject_id: str,
+    name: str,
+    node: str,
+    generation: int,
+    step: str = "accepted",
 ) -> str:
     """Start an operation for a generation of an object, and return its ID.
+
+    A user's request for work on a node gets the event ``KIND-asked``, unless the command logs its own about the object.
 
     Older operations of the object fail as overtaken. From command version 2 on, only those fail that the new one
     prevents: a second ``vm.stop`` does not end the first one, and ``vm.start`` does not end the creation of the VM.
@@ -56,6 +67,9 @@ def start(
         actor=tx.actor.name,
         created_at_ms=tx.log_time_ms,
     )
+    requesters.record(tx, operation)
+    if node:
+        requesters.log_request(tx, operation, kind, name)
     return operation
 
 
@@ -123,8 +137,27 @@ def first_request_ms(tx: Tx, subject_id: str, kind: str) -> int | None:
     return int(row["created_at_ms"]) if row else None
 
 
+def attribute_events(tx: Tx, subject_id: str, generation: int) -> None:
+    """Let the events of this report about an object name the user of its newest running operation up to a generation.
+
+    ``finish`` does this itself. Call it in a report that has the result of the work, but does not end the operation.
+    """
+    operation = tx.value(
+        "SELECT id FROM operation WHERE subject_id = ? AND state = 'running' AND generation <= ? "
+        "ORDER BY created_index DESC, id LIMIT 1",
+        (subject_id, generation),
+    )
+    if operation is not None:
+        requesters.attribute_events(tx, operation)
+
+
 def finish(tx: Tx, subject_id: str, generation: int, *, code: str = "", problem: str = "") -> None:
-    """End the running operations of an object up to ``generation``: as failed if there is a problem code."""
+    """End the running operations of an object up to ``generation``: as failed if there is a problem code.
+
+    The events of this report about the object name the requester, unless other work has overtaken the operation.
+    """
+    if code != "overtaken":
+        attribute_events(tx, subject_id, generation)
     tx.execute(
         "UPDATE operation SET state = ?, step = ?, problem_code = ?, problem = ?, finished_at_ms = ? "
         "WHERE subject_id = ? AND state = 'running' AND generation <= ?",
@@ -142,6 +175,7 @@ def finish(tx: Tx, subject_id: str, generation: int, *, code: str = "", problem:
 
 def change_subject(tx: Tx, operation: str, subject_id: str, generation: int) -> None:
     """Let a running operation end when an object has reached a generation."""
+    requesters.attribute_events(tx, operation)
     tx.execute("UPDATE operation SET subject_id = ?, generation = ? WHERE id = ?", (subject_id, generation, operation))
 
 

@@ -25,6 +25,11 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     handlers=_handlers,
     event_messages={
+        "vm.snapshot-asked": "a snapshot of VM {name} was requested",
+        "vm.revert-asked": "a revert of VM {name} to a snapshot was requested",
+        "vm.snapshot-delete-asked": "deletion of a snapshot of VM {name} was requested",
+        "vm.copy-asked": "a clone of VM {name} was requested",
+        "vm.clone-asked": "creation of VM {name} as a clone was requested",
         "vm.snapshot-created": "snapshot {snapshot} of VM {name} was created",
         "vm.snapshot-reverted": "VM {name} was reverted to snapshot {snapshot}",
         "vm.snapshot-deleted": "snapshot {snapshot} of VM {name} was deleted",

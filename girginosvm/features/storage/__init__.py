@@ -42,6 +42,7 @@ MANIFEST: Final = Feature(
     ),
     reconcilers=_reconcilers,
     event_messages={
+        "disk.delete-asked": "deletion of {name} was requested",
         "pool.added": "storage pool {name} was created at {path}",
         "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
         "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",

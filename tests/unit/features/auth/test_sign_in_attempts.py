@@ -100,16 +100,10 @@ async def test_event_log_reports_locks_and_failures_once(sign_in: SignIn) -> Non
     await sign_in.login(EMAIL)
     attempt(sign_in.engine, 50)
     attempt(sign_in.engine, 50, email="my password, typed in the wrong field")
-    texts = [
-        row["text"]
-        for row in sign_in.engine.rows(
-            "SELECT text FROM event WHERE noun = 'user' AND kind LIKE 's%' ORDER BY log_index"
-        )
-    ]
-    assert texts == [
-        "jo@example.net signed in from 192.0.2.1; failed attempts before: 2",
-        "10 sign-in attempts for jo@example.net from 192.0.2.9: more are refused for 15 minutes",
-        "10 sign-in attempts for an unknown account from 192.0.2.9: more are refused for 15 minutes",
+    assert sign_in.engine.event_texts("s%") == [
+        "jo@example.net signed in from 192.0.2.1 after 2 failed attempts",
+        "sign-in of jo@example.net from 192.0.2.9 was blocked for 15 minutes after 10 attempts",
+        "sign-in of an unknown user from 192.0.2.9 was blocked for 15 minutes after 10 attempts",
     ]
 
 

@@ -61,8 +61,8 @@ def test_release_is_shown_and_its_change_is_logged(engine: Engine) -> None:
     for release, level in (("0.2.0", OLD), ("0.2.0", OLD), ("0.3.0", NEW)):
         engine.run(ReportRelease(node="n2", release=release, level=level), node="n2")
     assert ShowNode(node="n2").fetch(engine.reader).release == "0.3.0"
-    (_, *texts) = [row["text"] for row in engine.rows("SELECT text FROM event WHERE kind = 'node.release'")]
-    assert texts == [f"n2 runs release 0.3.0, which supports feature level {NEW}; it was 0.2.0"]
+    _, *texts = engine.event_texts("node.release")
+    assert texts == [f"node n2 changed from release 0.2.0 to 0.3.0, which supports feature level {NEW}"]
 
 
 def test_level_is_raised_once_every_counted_node_supports_it(engine: Engine) -> None:
@@ -79,10 +79,10 @@ def test_level_is_raised_once_every_counted_node_supports_it(engine: Engine) -> 
     with pytest.raises(PreconditionFailed, match=f"already has feature level {NEW}") as passed:
         raise_level(engine)
     assert passed.value.code == "level-passed"
-    _, event = engine.rows("SELECT text FROM event WHERE kind = 'cluster.level-raised'")
+    _, text = engine.event_texts("cluster.level-raised")
     assert (
-        event["text"]
-        == f"the cluster goes on to feature level {NEW}: every node that counts supports feature level {NEW}"
+        text == f"the cluster's feature level was raised to {NEW}: "
+        f"all reachable and voting nodes support feature level {NEW}"
     )
 
 

@@ -1,15 +1,14 @@
-"""Event texts are parsed into messages, so that the panel can translate them."""
+"""Events are read as messages, so that the panel can translate them, also those that were stored as sentences."""
 
 from __future__ import annotations
 
+import contextlib
 import re
-from typing import Any
 
 import pytest
 
 from girginosvm.core.texts.messages import MESSAGES, Message, parse_message
-from girginosvm.features.event.queries import ListEvents
-from girginosvm.state.tx import Tx
+from girginosvm.features.event.queries import events_of_entry
 from tests.support.feature_engine import Engine
 from tests.support.recorded_log import record_log
 
@@ -17,7 +16,6 @@ CODES = [code for code in MESSAGES if code.startswith("event.")]
 # Messages that the recorded log does not contain.
 NOT_RECORDED = {
     "event.network.restored",
-    "event.cluster.level-raised",
     "event.cluster.recovered",
     "event.cluster.recovered.both",
     "event.cluster.recovered.center",
@@ -41,23 +39,18 @@ NOT_RECORDED = {
 }
 
 
-def test_every_recorded_event_text_has_message(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    texts, engine, write_event = set(), Engine(), Tx.event
-
-    def record_event(tx: Tx, kind: str, noun: str, subject_id: str, text: str, **fields: Any) -> None:
-        texts.add((kind, text))
-        write_event(tx, kind, noun, subject_id, text, **fields)
-
-    monkeypatch.setattr(Tx, "event", record_event)
+def test_recorded_log_has_the_messages_of_events() -> None:
+    engine = Engine()
+    codes = set()
     record_log(engine)
-    messages = {(kind, text): parse_message(text, f"event.{kind}") for kind, text in texts}
-    assert [key for key, message in messages.items() if message is None or message.stored_text != key[1]] == []
-    assert set(CODES) - {message.code for message in messages.values() if message} == NOT_RECORDED
-    events = ListEvents().fetch(engine.reader).items
-    assert [event for event in events if event.text_said is None or event.text_said.text != event.text] == []
+    with contextlib.closing(Engine(level=1)) as replica:
+        for entry in engine.log[1:]:  # one by one, since the log prunes its events at the end
+            replica.machine.apply(entry)
+            codes |= {
+                event.text_said and event.text_said.code for event in events_of_entry(replica.reader, entry.index)
+            }
     engine.close()
+    assert codes == set(CODES) - NOT_RECORDED
 
 
 @pytest.mark.parametrize("code", CODES)

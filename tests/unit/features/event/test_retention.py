@@ -205,8 +205,9 @@ def test_retention_starts_with_settings_of_first_node(engine: Engine) -> None:
     assert ShowRetention().fetch(engine.reader) == service.Retention(730, 30)
     assert engine.run(SetRetention(operation_days=0)) == {"event_days": 730, "operation_days": 0}
     assert ShowRetention().fetch(engine.reader) == service.Retention(730, 0)
-    (event,) = engine.rows("SELECT text FROM event WHERE kind = 'event.retention'")
-    assert event["text"] == ("events are kept 730 days, operations that ended for ever; before: 730 days and 30 days")
+    assert engine.event_texts("event.retention") == [
+        "retention was changed: events 730 days, completed operations forever (before: 730 days, 30 days)"
+    ]
     engine.run(SetRetention(event_days=730))  # changes nothing
     assert len(engine.rows("SELECT 1 FROM event WHERE kind = 'event.retention'")) == 1
 

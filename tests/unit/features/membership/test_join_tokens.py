@@ -66,12 +66,12 @@ def test_revoked_token_admits_no_node(cluster: Engine) -> None:
         admit(cluster)
     with pytest.raises(Unauthenticated):
         service.check_token(cluster.reader, TOKEN_HASH, SECOND, cluster.now_ms)
-    events = cluster.rows("SELECT text FROM event WHERE kind = 'membership.token-revoked'")
+    events = cluster.event_texts("membership.token-revoked")
     cluster.run(RevokeJoinToken(token="a" * 12))  # idempotent
     assert (
-        [row["text"] for row in events]
-        == ["the token to join aaaaaaaaaaaa, made by ada@example.org, is revoked"]
-        == [row["text"] for row in cluster.rows("SELECT text FROM event WHERE kind = 'membership.token-revoked'")]
+        events
+        == ["join token aaaaaaaaaaaa, created by ada@example.org, was revoked"]
+        == cluster.event_texts("membership.token-revoked")
     )
 
 

@@ -131,8 +131,8 @@ def test_recovery_event_names_lost_center(engine: Engine) -> None:
     add_member(engine, SECOND, "m2")
     engine.run(PromoteCenter(node=SECOND, public_url=CENTER_URL))
     engine.run(RECOVERY, node=FIRST)
-    (event,) = engine.rows("SELECT text FROM event WHERE kind = 'cluster.recovered'")
-    assert "no center until it is back: m2" in event["text"]
+    (text,) = engine.event_texts("cluster.recovered")
+    assert "Centers that are closed until their hosts return: m2." in text
     assert ShowCenters().fetch(engine.reader).items == []
     assert [center.node for center in list_centers(engine.reader)] == [SECOND]
 

@@ -113,7 +113,7 @@ def test_report_for_another_node_is_refused_and_recorded(engine: Engine, name: s
     assert caught.value.code == "not-your-row"
     (event,) = engine.rows("SELECT * FROM event ORDER BY log_index LIMIT -1 OFFSET ?", events)
     assert (event["kind"], event["noun"], event["subject_id"], event["node"]) == ("command.refused", "node", "n2", "n2")
-    assert event["text"] == f"refused: {caught.value.detail}"
+    assert engine.event_texts("command.refused")[-1] == f"a report was rejected: {caught.value.detail}"
     assert event["fields"] == f'{{"command":"{name}"}}'
     assert {table: engine.rows(f"SELECT * FROM {table}") for table in before} == before
     assert first_broken_event(engine.reader_db) is None

@@ -145,8 +145,8 @@ async def test_node_reports_its_processor_only_after_a_change(engine: Engine, tm
 
 def test_lost_features_of_a_node_are_an_event(mixed: Engine) -> None:
     report_processors(mixed, n1=replace(NEW, features=NEW.features[:-1]), n2=NEW)
-    (event,) = mixed.rows("SELECT text FROM event WHERE kind = 'processor.features-lost'")
-    assert event["text"] == "the processor of node h1 no longer has these features: avx512vl"
+    (text,) = mixed.event_texts("processor.features-lost")
+    assert text == "the processor of node h1 no longer has these features: avx512vl"
 
 
 def test_long_list_of_features_is_cut() -> None:

@@ -55,7 +55,7 @@ async def test_vm_waits_for_its_image_and_names_the_source(cluster: ThreeNodes) 
     assert cluster.image_file("n2", image).read_bytes() == QCOW2
     assert not cluster.image_file("n3", image).exists()
     assert progress == {}
-    assert cluster.row("SELECT 1 FROM event WHERE text = 'image tiny is on n2 too'")
+    assert "image tiny was copied to n2" in cluster.engine.event_texts("image.copied")
 
 
 async def test_interrupted_copy_continues_from_the_next_node(cluster: ThreeNodes) -> None:

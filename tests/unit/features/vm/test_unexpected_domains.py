@@ -98,10 +98,8 @@ async def test_returned_vm_is_listed_left_alone_and_adopted(tmp_path: Path) -> N
                 "running",
                 False,
             )
-            (event,) = new_engine.rows("SELECT text FROM event WHERE kind = 'vm.stray'")
-            assert event["text"] == (
-                f"domain web-{vm[:8]} on h1 (running) carries our mark, and the cluster does not have it"
-            )
+            (text,) = new_engine.event_texts("vm.stray")
+            assert text == (f"VM web-{vm[:8]} (running) was found on h1, but is not part of the cluster")
             events = list(new_harness.host.state.section("happened")["events"])
             assert await new_harness.host.filter.observe() == ()  # nothing passes its interface meanwhile
             new_harness.trigger()
@@ -147,8 +145,8 @@ def test_vm_on_two_hosts_is_reported_and_not_adopted(engine: Engine) -> None:
     with pytest.raises(Conflict, match="already has the ID"):
         engine.run(AdoptVm(vm=vm))
     engine.run(ReportUnmanagedVms(node="n2", domains=(second_domain,)), node="n2")
-    (event,) = engine.rows("SELECT text FROM event WHERE kind = 'vm.stray'")  # only one event
-    assert event["text"] == "domain web-11111111 on n2 (running) is machine web, which the cluster has on h1"
+    (text,) = engine.event_texts("vm.stray")  # only one event
+    assert text == "the libvirt VM web-11111111 on n2 (running) is a second copy of VM web on h1"
     engine.run(ReportUnmanagedVms(node="n2", domains=(domain(id=vm, power=PowerState.STOPPED),)), node="n2")
     assert ShowVm(vm=vm).fetch(engine.reader).problem is None
 

@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core import access, feature_levels
 from girginosvm.core.action import AgentRequest, Command, Query, Request
+from girginosvm.core.holdings import Holding
 from girginosvm.core.host import host_types
 from girginosvm.core.texts import messages
 
@@ -49,9 +50,9 @@ class Feature(msgspec.Struct, frozen=True):
     admin_permissions: tuple[str, ...] = ()
     # The texts of the event log, by event kind. A kind may have several: ``kind``, ``kind.variant``.
     event_messages: dict[str, str] = {}
-    # Tables whose rows are deleted with the node that their column ``node`` names. This list also applies to old log
-    # entries: add a table only in the release that creates it.
-    node_tables: tuple[str, ...] = ()
+    # For each table that refers to a VM, node, pool, image or network: what becomes of its rows. A table comes after
+    # those whose rows it needs.
+    holdings: tuple[Holding, ...] = ()
     # ``(state, snapshot, node)``: whether the node was removed and has data that is missing in the snapshot.
     deletes_node: Callable[[Any, Any, str], bool] = lambda *_: False
     # Creates the reconcilers from the agent's ``NodeContext``. It imports them itself, so that other processes do not
@@ -96,7 +97,7 @@ class Registry:
         self.object_names: dict[str, str] = {
             resource: sql for feature in self.features for resource, sql in feature.object_names.items()
         }
-        self.node_tables = tuple(table for feature in self.features for table in feature.node_tables)
+        self.holdings = tuple(holding for feature in self.features for holding in feature.holdings)
         commands = () if is_tested else self.commands.values()
         errors = [error for kind in commands for error in feature_levels.validate_levels(kind, level)]
         errors += [error for feature in self.features for error in _check_migrations(feature, level)]

@@ -25,6 +25,7 @@ from girginosvm.core import codec
 from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope, Outcome
 from girginosvm.core.errors import Conflict, InternalError, Invalid, PreconditionFailed, Problem
+from girginosvm.core.holdings import Holding
 from girginosvm.core.log_entries import ApplyHalted, Entry, NodeRemoved, UpgradeRequired
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.messages import event_text
@@ -67,12 +68,12 @@ class EntryExecutor:
         *,
         supported_level: int,
         later_tables: LaterTables,
-        node_tables: tuple[str, ...],
+        holdings: tuple[Holding, ...],
         node: str,
     ) -> None:
         self._db, self._authorizer, self._log = db, authorizer, log
         self._decoder, self._migrations = CommandDecoder(commands), migrations
-        self._supported_level, self._node_tables, self._node = supported_level, node_tables, node
+        self._supported_level, self._holdings, self._node = supported_level, holdings, node
         self._later_tables = later_tables
         self._level = 0  # the active one after the last executed command
         self._changed_tables: set[str] = set()
@@ -210,7 +211,7 @@ class EntryExecutor:
             node=entry.node,
             level=self._level,
             later_tables=self._later_tables,
-            node_tables=self._node_tables,
+            holdings=self._holdings,
             raise_level=self._raise_level,
             control=self._control_in_command,
         )

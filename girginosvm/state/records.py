@@ -64,6 +64,14 @@ class Database:
         """Return the second column of all rows by the first. The query has two columns, with different names."""
         return dict(tuple(row.values()) for row in self.all(sql, params))
 
+    def has_table(self, table: str) -> bool:
+        """Return whether a table exists at the active level."""
+        return self._db.table_exists("main", table)
+
+    def column_names(self, table: str) -> tuple[str, ...]:
+        """Return the columns that a table has at the active level. Commands may not ask with a pragma."""
+        return tuple(self.all(f"SELECT {table}.* FROM (SELECT 1) LEFT JOIN {table} ON 0")[0])
+
 
 def to_record(kind: type[R], row: Row) -> R:
     """Convert a row. SQLite has no booleans, so 0 and 1 become those where the field is a ``bool``."""

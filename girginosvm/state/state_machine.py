@@ -91,7 +91,7 @@ class SqliteStateMachine:
                 log,
                 supported_level=self.supported_level,
                 later_tables=self.later_tables,
-                node_tables=registry.node_tables,
+                holdings=registry.holdings,
                 node=node,
             )
         except BaseException:

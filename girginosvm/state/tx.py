@@ -14,6 +14,7 @@ from girginosvm.core import ids
 from girginosvm.core.access import Actor
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Problem
+from girginosvm.core.holdings import Holding
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.state.event_buffer import Event, EventBuffer, Requester, Subject
@@ -44,7 +45,7 @@ class Tx(Database):
         node: str,
         level: int,
         later_tables: LaterTables,
-        node_tables: tuple[str, ...] = (),
+        holdings: tuple[Holding, ...] = (),
         raise_level: Callable[[int, Iterable[Any]], tuple[str, ...]],
         control: Callable[[str], None],
     ) -> None:
@@ -58,7 +59,7 @@ class Tx(Database):
         self.index = index
         self.log_time_ms = at_ms
         self.node = node  # where the request came in
-        self.node_tables = node_tables  # rows of these tables are removed with the node in their column ``node``
+        self.holdings = holdings  # of all features
         actor = envelope.actor
         self.events = EventBuffer(Requester(actor.id, actor.name, actor.address, envelope.reason))
         self.halted_node = ""

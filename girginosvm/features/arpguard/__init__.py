@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.arpguard import commands, queries, schema
 
@@ -22,9 +23,12 @@ MANIFEST: Final = Feature(
     name="arpguard",
     actions=(queries.ListPins, commands.PinGateway, commands.UnpinGateway, commands.ReportViolations),
     schema=schema.CHANGES,
+    holdings=(
+        Holding("pin", network=Delete()),
+        Holding("pin_violation", node=Delete()),
+    ),
     # A wrong pin disconnects all VMs of a bridge, and its hosts if they use the same gateway.
     admin_permissions=("arpguard.change",),
-    node_tables=("pin_violation",),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

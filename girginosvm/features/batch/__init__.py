@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from girginosvm.core.holdings import Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.batch import commands, queries, schema
 
@@ -9,4 +10,5 @@ MANIFEST: Final = Feature(
     name="batch",
     actions=(*commands.COMMANDS, queries.ListBatchResults),
     schema=schema.CHANGES,
+    holdings=(Holding("batch_result", vm=Keep(), node=Keep()),),
 )

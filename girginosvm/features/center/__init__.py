@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from girginosvm.core.holdings import Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.center import acme_commands, certificate_commands, commands, queries, schema
 
@@ -25,6 +26,12 @@ MANIFEST: Final = Feature(
         acme_commands.ReportAcmeFailure,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        Holding("center", node=Delete()),
+        Holding("center_found", node=Delete()),
+        Holding("center_acme", node=Keep()),
+        Holding("center_challenge_found", node=Delete(level=3)),
+    ),
     # A center is promoted with a new administrator.
     admin_permissions=(
         "center.certificate",

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from girginosvm.core.holdings import Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.event import commands, queries, responses, schema
 
@@ -16,6 +17,7 @@ MANIFEST: Final = Feature(
         commands.SetRetention,
     ),
     schema=schema.CHANGES,
+    holdings=(Holding("event", node=Keep()),),
     schema_names={responses.VerifyResult: "Verified"},
     admin_permissions=("event.retain",),
     event_messages={

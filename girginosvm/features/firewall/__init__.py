@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.firewall import commands, groups, queries, schema
 
@@ -37,6 +38,11 @@ MANIFEST: Final = Feature(
         groups.RemoveGroup,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        Holding("firewall", vm=Delete(), clone=BY_COMMAND, join=BY_COMMAND),
+        Holding("firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding("security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),  # made from the firewall
+    ),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

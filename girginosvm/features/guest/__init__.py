@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.guest import access, cloud_init, network_reset, rebuild
 
@@ -23,6 +24,7 @@ MANIFEST: Final = Feature(
         access.SetGuestPassword,
     ),
     schema=cloud_init.CHANGES,
+    holdings=(Holding("user_data_draft", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",)),),
     handlers=_handlers,
     event_messages={
         "vm.rebuild-asked": "a rebuild of VM {name} was requested",

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha import commands, failover, policy, policy_commands, queries, schema
 
@@ -36,9 +37,13 @@ MANIFEST: Final = Feature(
         failover.DecideFailover,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        Holding("ha_node_policy", node=Delete()),
+        Holding("ha_vm", vm=Keep()),  # goes with the replicated disks
+        Holding("ha_decision", vm=Keep(), node=Keep()),
+    ),
     schema_names={policy.Policy: "HaPolicy"},
     admin_permissions=("ha.arm",),
-    node_tables=("ha_node_policy",),
     reconcilers=_reconcilers,
     event_messages={
         "vm.unreplicate-asked": "the end of the replication of VM {name} was requested",

@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.image import commands, queries, responses, schema
+from girginosvm.features.image import commands, queries, responses, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -27,11 +28,12 @@ MANIFEST: Final = Feature(
         commands.ReportImage,
     ),
     schema=schema.CHANGES,
-    schema_names={responses.ImageCopy: "Copy"},
-    node_tables=(
-        "image_copy",
-        "image_gone",
+    holdings=(
+        Holding("image", node=Call(service.fail_downloads_of)),
+        Holding("image_copy", node=Delete(), image=Delete()),
+        Holding("image_gone", node=Delete(), image=Keep()),
     ),
+    schema_names={responses.ImageCopy: "Copy"},
     reconcilers=_reconcilers,
     event_messages={
         "image.pulling": "download of image {name} from {source} started",

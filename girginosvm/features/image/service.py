@@ -97,3 +97,12 @@ def known_images(reader: Reader, node: str) -> frozenset[str]:
 def local_images(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:
     """Name and file name of each image that a node has, in order of name."""
     return tuple((image.name, file_name(image.id, image.format)) for image in images_on(reader, node))
+
+
+def fail_downloads_of(tx: Tx, node: str) -> None:
+    """Fail the images that a removed node was downloading."""
+    tx.execute(
+        "UPDATE image SET state = 'failed', problem_code = 'overtaken', problem = 'its node is gone' "
+        "WHERE node = ? AND state = 'pulling'",
+        (node,),
+    )

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import LEFT_OUT, Delete, Holding
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.features.ipam import announcements, history, reservations, sync
 
@@ -33,6 +34,7 @@ MANIFEST: Final = Feature(
         announcements.ReportAnnouncement,
     ),
     schema=(SchemaChange(1, announcements.TABLE, level=2),),
+    holdings=(Holding("announcement", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

@@ -27,7 +27,6 @@ MANIFEST: Final = Feature(
         reports.EndMigration,
         reports.ReportLeftover,
     ),
-    node_tables=("vm_leftover",),
     reconcilers=_reconcilers,
     event_messages={
         "vm.migration-asked": "migration of VM {name} from {source} to {target} was requested",

@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import BY_COMMAND, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.network import commands, queries, responses, schema, vpc
+from girginosvm.features.network import commands, queries, responses, schema, service, vpc
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -36,10 +37,19 @@ MANIFEST: Final = Feature(
         commands.ReportNetwork,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        # A host that joins again brings the networks that only it has along, under its new ID.
+        Holding("network", node=Delete(where="node = ?1 AND id NOT IN (SELECT network FROM vm_nic)", level=2)),
+        Holding("network_problem", node=Delete(), network=Delete()),
+        Holding("reservation", network=Delete()),
+        # Leases go with their interface, which keeps the network from being deleted.
+        Holding("lease", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND),
+        Holding("lease6", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND),
+        Holding("lease_history", vm=Keep()),
+    ),
     schema_names={responses.LeaseInfo: "Leased"},
     # A network changes how every host reaches others.
     admin_permissions=("network.create",),
-    node_tables=("network_problem",),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

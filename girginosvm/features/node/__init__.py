@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.node import commands, queries, schema
 
@@ -30,14 +31,26 @@ MANIFEST: Final = Feature(
         commands.ReportReachability,
     ),
     schema=schema.CHANGES,
-    schema_names={commands.CordonState: "Cordoned", commands.MaintenanceState: "Maintained"},
-    node_tables=(
-        "report",
-        "node_cordon",
-        "node_domain",
-        "node_away",
-        "node_capability",
+    holdings=(
+        Holding(
+            "report",
+            vm=Delete(where="subject = 'vm ' || ?1"),
+            node=Delete(),
+            pool=Delete(where="subject = 'pool ' || ?1"),
+            image=Delete(where="subject = 'image ' || ?1"),
+            network=Delete(where="subject = 'network ' || ?1", level=3),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Delete(where="subject = 'vm ' || ?1"),
+        ),
+        Holding("node_load", node=Delete(level=3)),
+        Holding("node_cordon", node=Delete()),
+        Holding("node_domain", node=Delete()),
+        Holding("node_away", node=Delete()),
+        Holding("node_capability", node=Delete()),
+        Holding("node_release", node=Keep()),  # goes with the member
     ),
+    schema_names={commands.CordonState: "Cordoned", commands.MaintenanceState: "Maintained"},
     reconcilers=_reconcilers,
     event_messages={
         "node.added": "node {name} was added ({acceleration})",

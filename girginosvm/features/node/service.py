@@ -31,6 +31,7 @@ from girginosvm.features.node.placement import (
 from girginosvm.features.node.placement_types import GroupMembers, PlacementRequest, PlacementResult, PoolSpace
 from girginosvm.features.node.records import Cordon, Node, find_node
 from girginosvm.features.operation import service as operations
+from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -221,29 +222,11 @@ def has_own_data(db: Reader | Tx, node: str) -> bool:
 def delete_node(tx: Tx, node: str) -> None:
     """Delete a node, with its VMs and everything else that depends on it. The node itself keeps its own data, unless it
     has sent the request: it can join again with its VMs."""
-    from girginosvm.features.network import service as networks  # its commands need this module
-
     if tx.node != node and has_own_data(tx, node):
         tx.halt_node(node)
     if tx.version > 1:
         operations.fail_operations_of(tx, node)
-    for vm in tx.all("SELECT id FROM vm WHERE node = ? ORDER BY id", (node,)):
-        networks.release(tx, vm["id"])
-        for table in ("vm_disk", "vm_nic", "vm_found", "placement"):
-            tx.execute(f"DELETE FROM {table} WHERE vm = ?", (vm["id"],))
-        tx.execute("DELETE FROM vm WHERE id = ?", (vm["id"],))
-        delete_report_numbers(tx, f"vm {vm['id']}")
-    networks.delete_networks_of(tx, node)
-    for table in tx.node_tables:
-        # Below the feature level of its migration the table does not exist yet.
-        if tx.one("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ?", (table,)):
-            tx.execute(f"DELETE FROM {table} WHERE node = ?", (node,))
-    tx.execute(
-        "UPDATE image SET state = 'failed', problem_code = 'overtaken', problem = 'its node is gone' "
-        "WHERE node = ? AND state = 'pulling'",
-        (node,),
-    )
-    tx.execute("DELETE FROM node WHERE id = ?", (node,))
+    removals.delete(tx, "node", node)
 
 
 def place(

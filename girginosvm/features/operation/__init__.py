@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from girginosvm.core.holdings import Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.operation import commands, queries, responses, schema
 
@@ -11,6 +12,7 @@ MANIFEST: Final = Feature(
     object_names={"operation": "SELECT id, kind AS name FROM operation"},
     actions=(queries.ListOperations, queries.ShowOperation, commands.FailOperation),
     schema=schema.CHANGES,
+    holdings=(Holding("operation", node=Keep()),),
     schema_names={responses.ErrorInfo: "ProblemShown"},
     event_messages={
         "operation.given-up": "operation {kind} of {name} was marked as failed",

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import BY_COMMAND, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.pinning import queries, schema
 
@@ -16,6 +17,6 @@ MANIFEST: Final = Feature(
     name="pinning",
     actions=(queries.ListNumaNodes,),
     schema=schema.CHANGES,
-    node_tables=("vm_pinning",),
+    holdings=(Holding("vm_pinning", vm=Delete(), node=Delete(), clone=BY_COMMAND, join=BY_COMMAND, move=Keep()),),
     reconcilers=_reconcilers,
 )

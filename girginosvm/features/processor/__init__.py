@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Copy, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.processor import commands, queries, schema
 
@@ -23,7 +24,10 @@ MANIFEST: Final = Feature(
         commands.ReportProcessor,
     ),
     schema=schema.CHANGES,
-    node_tables=("node_processor",),
+    holdings=(
+        Holding("node_processor", node=Delete()),
+        Holding("vm_processor", vm=Delete(), clone=Copy(reset={"observed": ""}), join=Copy(reset={"observed": ""})),
+    ),
     reconcilers=_reconcilers,
     event_messages={
         "processor.default-set": "the CPU model of new VMs was set to {model}",

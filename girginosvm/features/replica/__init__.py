@@ -2,7 +2,9 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Block, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replica import protection, queries, reports, schema
 
 
@@ -22,7 +24,21 @@ MANIFEST: Final = Feature(
         protection.ReportUnprotected,
     ),
     schema=schema.CHANGES,
-    node_tables=("replica",),
+    holdings=(
+        # The copies outlive their VM until each node has deleted its own. The other rows go with the last copy.
+        Holding("replica", vm=Keep(), node=Delete()),
+        Holding("replica_set", vm=Keep()),
+        Holding("replica_found", vm=Keep(), node=Keep()),
+        Holding(
+            "replica_disk",
+            vm=Keep(),
+            pool=Block(
+                phrase("copies of the disks of these VMs are in it"),
+                named_by="(SELECT name FROM replica_set WHERE replica_set.vm = replica_disk.vm)",
+                level=3,
+            ),
+        ),
+    ),
     reconcilers=_reconcilers,
     starts_without_quorum=True,
     event_messages={

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.schedule import commands, queries, schema
 
@@ -18,6 +19,7 @@ MANIFEST: Final = Feature(
     object_names={"schedule": "SELECT id, id AS name FROM schedule"},
     actions=(queries.ListSchedules, commands.AddSchedule, commands.RemoveSchedule, commands.RunSchedule),
     schema=schema.CHANGES,
+    holdings=(Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND),),
     reconcilers=_reconcilers,
     event_messages={
         "schedule.added": "VM {name} got the schedule {what} at {cron}",

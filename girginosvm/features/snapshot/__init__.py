@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.snapshot import clone, commands, queries, schema
 
@@ -23,6 +24,10 @@ MANIFEST: Final = Feature(
         clone.CloneVm,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        # Snapshots are in the pool and on the node of their VM's disks.
+        Holding("snapshot", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=BY_COMMAND, move=Keep()),
+    ),
     handlers=_handlers,
     event_messages={
         "vm.snapshot-asked": "a snapshot of VM {name} was requested",

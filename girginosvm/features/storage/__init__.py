@@ -2,8 +2,12 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Block, Delete, Holding
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.storage import commands, queries, responses, schema
+
+_RETAINED_DISKS_HINT: Final = phrase("girginosvm storage disk list shows them; storage disk delete deletes one")
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -28,6 +32,18 @@ MANIFEST: Final = Feature(
         commands.ReportPool,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        Holding("pool_found", node=Delete(), pool=Delete()),
+        Holding("pool_load", node=Delete(), pool=Delete(level=3)),
+        Holding(
+            "disk_kept",
+            node=Delete(),
+            pool=Block(phrase("these retained disks are in it"), hint=_RETAINED_DISKS_HINT, named_by="path"),
+            image=Block(
+                phrase("these retained disks are linked clones of it"), hint=_RETAINED_DISKS_HINT, named_by="path"
+            ),
+        ),
+    ),
     schema_names={
         responses.PoolOnNode: "PoolHere",
         responses.RetainedDisks: "KeptDisks",
@@ -35,11 +51,6 @@ MANIFEST: Final = Feature(
     },
     # A pool is a directory or a volume group on every host.
     admin_permissions=("pool.create",),
-    node_tables=(
-        "disk_kept",
-        "pool_found",
-        "pool_load",
-    ),
     reconcilers=_reconcilers,
     event_messages={
         "disk.delete-asked": "deletion of {name} was requested",

@@ -7,6 +7,7 @@ from girginosvm.features.vm import (
     adoption,
     commands,
     desired_state,
+    holdings,
     placement_preview,
     power,
     queries,
@@ -55,6 +56,7 @@ MANIFEST: Final = Feature(
         tasks.ReportTask,
     ),
     schema=schema.CHANGES,
+    holdings=holdings.HOLDINGS,
     schema_names={
         desired_state.ImportedDisk: "BroughtDisk",
         desired_state.ImportedNic: "BroughtNic",
@@ -62,7 +64,6 @@ MANIFEST: Final = Feature(
         placement_preview.PlacementPreview: "Foreseen",
         service.OperationStarted: "Accepted",
     },
-    node_tables=("vm_foreign",),
     reconcilers=_reconcilers,
     starts_without_quorum=True,
     event_messages={

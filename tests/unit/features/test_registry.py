@@ -15,6 +15,7 @@ from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.action import Command, action
 from girginosvm.core.feature_levels import validate_levels
 from girginosvm.core.fields import field
+from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.core.texts import messages
@@ -81,7 +82,7 @@ def sample_feature(**changes: Any) -> Feature:
             ),
             "admin_permissions": ("label.create",),
             "event_messages": {"label.set": "labelled {text}"},
-            "node_tables": ("node_label",),
+            "holdings": (Holding("node_label", node=Delete()),),
             "reconcilers": lambda context: (LabelReconciler(context),),
             **changes,
         }

@@ -1,0 +1,123 @@
+"""A feature declares which VM, node, pool, image or network the rows of its tables need, and what becomes of the rows.
+
+Deletions, clones, moves and joins are made from these declarations, so that they need not know any feature::
+
+    Holding("vm_note", vm=Delete(), clone=Copy(), join=Copy())
+    Holding("backup", vm=Keep(), pool=Block(phrase("backups are in it"), named_by="name"))
+
+A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image`` or ``network`` has the ID of the object.
+``where`` replaces that by another SQL condition, in which ``?1`` is the ID.
+
+The rules also apply to old log entries. So one that is added to a released table needs the ``level`` of the next
+release. A rule for a new table needs none.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Mapping
+from typing import Any, Final, Literal, get_args
+
+import msgspec
+
+from girginosvm.core.texts.messages import Message
+
+# Each kind is also the name of the table of its objects, which has the columns ``id`` and ``name``.
+Kind = Literal["vm", "node", "pool", "image", "network"]
+KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
+Value = str | int | None
+
+
+class Delete(msgspec.Struct, frozen=True, kw_only=True):
+    """The rows are deleted. If they are VMs or networks themselves, the rules for those apply in turn."""
+
+    where: str = ""
+    level: int = 1
+
+
+class Block(msgspec.Struct, frozen=True):
+    """The object cannot be removed, or the node cannot join a cluster, as long as there are such rows.
+
+    The error has ``reason``, followed by the names of the first rows. ``named_by`` is the SQL expression for a name.
+    """
+
+    reason: Message
+    hint: Message | str = ""
+    named_by: str = "(SELECT name FROM vm WHERE vm.id = vm)"
+    where: str = ""
+    level: int = 1
+
+
+class Call(msgspec.Struct, frozen=True):
+    """``function(tx, id)`` changes the rows. It runs before the object is deleted, or after the VM has moved."""
+
+    function: Callable[[Any, str], object]
+    level: int = 1
+
+
+class Keep(msgspec.Struct, frozen=True):
+    """The rows are not touched: they outlive the object, or they go with another row."""
+
+    level: int = 1
+
+
+class Follow(msgspec.Struct, frozen=True):
+    """The column ``node`` gets the new node of the VM."""
+
+    level: int = 1
+
+
+class Copy(msgspec.Struct, frozen=True, kw_only=True):
+    """The rows are copied for a clone, or into the cluster that the VM's node joins.
+
+    In a clone, the column ``id`` gets a new ID, and so do the references to it in other copied rows. A join keeps it,
+    but finds pools and networks by their names. ``created_index`` becomes the index of the log entry.
+    """
+
+    # Values that the copies have in place of those of the originals.
+    reset: Mapping[str, Value] = {}
+    # ``store(tx, row)`` writes a copy, which is a dictionary by column. Without it, the copy is inserted.
+    store: Callable[[Any, dict[str, Any]], object] | None = None
+    level: int = 1
+
+
+class NoCopy(enum.Enum):
+    """Why rows are not copied by a rule."""
+
+    LEFT_OUT = enum.auto()
+    BY_COMMAND = enum.auto()  # the command writes them itself
+
+
+LEFT_OUT: Final = NoCopy.LEFT_OUT
+BY_COMMAND: Final = NoCopy.BY_COMMAND
+Rule = Delete | Block | Call | Keep
+Rules = Rule | tuple[Rule, ...]
+
+
+class Holding(msgspec.Struct, frozen=True):
+    """The rules of one table. Raises TypeError if one is missing that the others call for."""
+
+    table: str
+    # What happens when the object is removed. A removal that is forced, as that of a lost node, passes over ``Block``.
+    vm: Rules = ()
+    node: Rules = ()
+    pool: Rules = ()
+    image: Rules = ()
+    network: Rules = ()
+    # Rows that are deleted with their VM need ``clone`` and ``join``. If they also name a node, they need ``move``.
+    clone: Copy | NoCopy | None = None
+    join: Copy | NoCopy | Block | None = None
+    move: Follow | Delete | Call | Keep | None = None
+    # Columns that are encrypted with the cluster key. A join encrypts them again, with that of the other cluster.
+    sealed: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if any(isinstance(rule, Delete | Call) for rule in self.rules("vm")):
+            needed = ("clone", "join", "move") if self.node else ("clone", "join")
+            if missing := [name for name in needed if getattr(self, name) is None]:
+                raise TypeError(f"the rows of {self.table} belong to a VM, so they need: {', '.join(missing)}")
+
+    def rules(self, kind: Kind) -> tuple[Rule, ...]:
+        """Return the rules for the removal of an object of this kind."""
+        rules: Rules = getattr(self, kind)
+        return rules if isinstance(rules, tuple) else (rules,)

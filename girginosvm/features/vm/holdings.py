@@ -1,0 +1,118 @@
+"""Declares what the rows of the tables of VMs need, and what a deletion, a clone, a move and a join do to them."""
+
+from typing import Final
+
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Holding, Keep
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.state.tx import Tx
+
+_WAIT: Final = phrase("try again when that has ended; girginosvm operation list shows the work in progress")
+_WAIT_FOR_NODE: Final = phrase("their node deletes them by itself; try again then")
+
+
+def _move_placement(tx: Tx, vm: str) -> None:
+    tx.execute(
+        "UPDATE placement SET (node, generation) = (SELECT node, generation FROM vm WHERE id = ?1) WHERE vm = ?1", (vm,)
+    )
+
+
+_OLD_DISKS: Final = Block(
+    phrase("the old disks of these moved VMs still need it"),
+    hint=_WAIT_FOR_NODE,
+    named_by="name",
+    where="instr(disks, ?1)",
+    level=3,
+)
+
+HOLDINGS: Final = (
+    Holding(
+        "vm",
+        node=(
+            Block(
+                phrase("it has these VMs"),
+                hint=phrase(
+                    "move these VMs away first (girginosvm node maintenance on NODE), or delete them; use --lost only "
+                    "if the host is switched off for good: it removes them, too"
+                ),
+                named_by="name",
+            ),
+            Delete(),
+        ),
+        image=Keep(),
+    ),
+    Holding(
+        "vm_disk",
+        vm=Delete(),
+        pool=Block(phrase("the disks of these VMs are in it")),
+        image=(
+            Block(
+                phrase("the disks of these VMs are linked clones of it"),
+                hint=phrase("delete these VMs with their disks first (girginosvm vm delete VM --purge)"),
+                where="image = ?1 AND full_copy = 0",
+            ),
+            Block(
+                phrase("these VMs are still being created from it"),
+                hint=_WAIT,
+                where="image = ?1 AND vm NOT IN (SELECT vm FROM vm_found WHERE generation > 0)",
+                level=3,
+            ),
+        ),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+    ),
+    Holding(
+        "vm_nic",
+        vm=Delete(),
+        network=Block(
+            phrase("these VMs use it"), hint=phrase("girginosvm vm list --filter network=NETWORK shows all of them")
+        ),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+    ),
+    # Without its last report, a VM that joins would count as new, and get an empty disk in place of a missing one.
+    Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0})),
+    Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
+    Holding("vm_foreign", node=Delete()),
+    Holding("placement", vm=Delete(), node=Keep(), clone=BY_COMMAND, join=BY_COMMAND, move=Call(_move_placement)),
+    Holding(
+        "vm_option",
+        vm=Delete(),
+        image=Block(
+            phrase("these VMs have it in their drive"), hint='girginosvm vm set VM --iso ""', where="instr(options, ?1)"
+        ),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+    ),
+    Holding(
+        "vm_task",
+        vm=Delete(),
+        image=Block(
+            phrase("these VMs are rebuilt from it, or get it in their drive"), hint=_WAIT, where="instr(task, ?1)"
+        ),
+        clone=LEFT_OUT,
+        join=Block(phrase("these VMs are being changed"), hint=_WAIT),
+    ),
+    Holding(
+        "vm_migration",
+        vm=Delete(),
+        node=Block(phrase("these VMs are moving to it"), hint=_WAIT, where="target = ?1", level=3),
+        pool=Block(phrase("the disks of these VMs are moving into it"), hint=_WAIT, level=3),
+        clone=LEFT_OUT,
+        join=Block(phrase("the disks of these VMs are moving"), hint=_WAIT),
+        move=Keep(),
+    ),
+    Holding(
+        "vm_leftover",
+        vm=Keep(),
+        node=Delete(),
+        pool=_OLD_DISKS,
+        image=_OLD_DISKS,
+        join=Block(
+            phrase("the old disks of these moved VMs are not deleted yet"),
+            hint=_WAIT_FOR_NODE,
+            named_by="name",
+            where="node = ?1",
+        ),
+    ),
+    Holding("vm_home", vm=Delete(), node=Delete(level=3), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+)

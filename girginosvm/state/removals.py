@@ -1,0 +1,85 @@
+"""Applies the rules that the features have declared (``core.holdings``) when an object is removed or a VM moves."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from girginosvm.core.holdings import KINDS, Block, Call, Delete, Follow, Holding, Kind, Rule
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+_MAX_NAMES: Final = 5
+
+
+class Obstacle(NamedTuple):
+    """Why something cannot be done, with the names of the rows that prevent it, and what a user can do about it."""
+
+    reason: Message
+    hint: Message | str
+
+
+def find_obstacle(db: Reader | Tx, holdings: Iterable[Holding], kind: Kind, object_id: str) -> Obstacle | None:
+    """Return the first reason for which an object cannot be removed, or None."""
+    for table, rule in _rules(db, holdings, kind):
+        if isinstance(rule, Block) and (obstacle := check(db, table, rule, _condition(rule, kind), object_id)):
+            return obstacle
+    return None
+
+
+def check(db: Reader | Tx, table: str, rule: Block, condition: str, object_id: str) -> Obstacle | None:
+    """Return the obstacle if the table has rows that meet the condition."""
+    sql = f"SELECT DISTINCT {rule.named_by} FROM {table} WHERE {condition} ORDER BY 1 LIMIT {_MAX_NAMES + 1}"
+    names = [str(name) for name in db.column(sql, (object_id,))]
+    if not names:
+        return None
+    shown = names if len(names) <= _MAX_NAMES else [*names[:_MAX_NAMES], "..."]
+    return Obstacle(phrase("{subject}: {reason}", subject=rule.reason, reason=", ".join(shown)), rule.hint)
+
+
+def delete(tx: Tx, kind: Kind, object_id: str) -> None:
+    """Delete an object and the rows that go with it, whatever ``find_obstacle`` says.
+
+    The tables are taken last to first, since a later one may need the rows of an earlier one.
+    """
+    for table, rule in _rules(tx, reversed(tx.holdings), kind):
+        _apply(tx, table, rule, kind, object_id)
+    tx.execute(f"DELETE FROM {kind} WHERE id = ?", (object_id,))
+
+
+def follow_vm(tx: Tx, vm: str) -> None:
+    """Change the rows of a VM whose own row has just got another node, or which has other disks on the same one."""
+    for holding in tx.holdings:
+        if holding.move is not None and applies(tx, holding.table, holding.move.level):
+            _apply(tx, holding.table, holding.move, "vm", vm)
+
+
+def applies(db: Reader | Tx, table: str, level: int) -> bool:
+    """Whether the cluster has reached the level of a rule, and the one that creates its table."""
+    return db.level >= level and db.has_table(table)
+
+
+def _rules(db: Reader | Tx, holdings: Iterable[Holding], kind: Kind) -> Iterator[tuple[str, Rule]]:
+    for holding in holdings:
+        yield from ((holding.table, rule) for rule in holding.rules(kind) if applies(db, holding.table, rule.level))
+
+
+def _condition(rule: Block | Delete, kind: Kind) -> str:
+    return rule.where or f"{kind} = ?1"
+
+
+def _apply(tx: Tx, table: str, rule: Rule | Follow, kind: Kind, object_id: str) -> None:
+    match rule:
+        case Delete() if table in KINDS:
+            for dependent in tx.column(
+                f"SELECT id FROM {table} WHERE {_condition(rule, kind)} ORDER BY id", (object_id,)
+            ):
+                delete(tx, table, dependent)
+        case Delete():
+            tx.execute(f"DELETE FROM {table} WHERE {_condition(rule, kind)}", (object_id,))
+        case Follow():
+            tx.execute(f"UPDATE {table} SET node = (SELECT node FROM vm WHERE id = ?1) WHERE vm = ?1", (object_id,))
+        case Call():
+            rule.function(tx, object_id)

@@ -1,0 +1,107 @@
+"""Every table that refers to a VM, node, pool, image or network declares what becomes of its rows."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+import apsw
+import pytest
+
+from girginosvm.core.holdings import KINDS, LEFT_OUT, Block, Copy, Delete, Follow, Holding, Keep, Kind
+from girginosvm.core.registry import Feature, SchemaChange
+from girginosvm.features.registry import REGISTRY
+from girginosvm.state.schema import BOOTSTRAP
+
+# Words in the names of columns that refer to an object, besides the name of its kind.
+SYNONYMS: dict[str, Kind] = {"source": "node", "target": "node", "standby": "node", "iso": "image"}
+# Columns that have such a name, and no ID.
+NO_REFERENCES = {
+    ("center_certificate", "source"),
+    ("image", "source"),
+    ("image", "is_iso"),
+    ("sign_in_source", "source"),
+}
+
+
+def create_tables(features: Iterable[Feature]) -> apsw.Connection:
+    db = apsw.Connection(":memory:")
+    db.execute(BOOTSTRAP)
+    changes = [change for feature in features for change in feature.schema]
+    for change in sorted(changes, key=lambda change: change.level):
+        db.execute(change.sql)
+    return db
+
+
+def columns_of(db: apsw.Connection, table: str) -> list[str]:
+    return [name for (name,) in db.execute("SELECT name FROM pragma_table_info(?)", (table,))]
+
+
+def references(db: apsw.Connection) -> Iterator[tuple[str, str, Kind]]:
+    """Yield table, column and kind for columns such as ``node``, ``order_node``, ``node_id`` and ``target``."""
+    for (table,) in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name").fetchall():
+        for column in columns_of(db, table):
+            word = column.removesuffix("_id").rpartition("_")[2]
+            kind = word if word in KINDS else SYNONYMS.get(word)
+            if kind and (table, column) not in NO_REFERENCES:
+                yield table, column, kind
+
+
+def undeclared(features: tuple[Feature, ...]) -> list[str]:
+    holdings = [holding for feature in features for holding in feature.holdings]
+    declared = {(holding.table, kind) for holding in holdings for kind in KINDS if holding.rules(kind)}
+    found = references(create_tables(features))
+    return [f"{table}.{column}" for table, column, kind in found if (table, kind) not in declared]
+
+
+@pytest.fixture(scope="module")
+def tables() -> apsw.Connection:
+    return create_tables(REGISTRY.features)
+
+
+def test_every_reference_to_an_object_is_declared() -> None:
+    assert undeclared(REGISTRY.features) == [], "add a Holding to the manifest: see girginosvm/core/holdings.py"
+
+
+def test_table_without_declaration_is_found() -> None:
+    schema = (SchemaChange(1, "CREATE TABLE note (vm TEXT, backup_pool TEXT, node_id TEXT, target TEXT, text TEXT)"),)
+    feature = Feature(name="note", schema=schema, holdings=(Holding("note", vm=Keep()),))
+    assert undeclared((*REGISTRY.features, feature)) == ["note.backup_pool", "note.node_id", "note.target"]
+
+
+def test_each_table_is_declared_once_by_the_feature_that_creates_it() -> None:
+    declared = [(feature, holding.table) for feature in REGISTRY.features for holding in feature.holdings]
+    assert len({table for _, table in declared}) == len(declared)
+    foreign = [
+        table
+        for feature, table in declared
+        if not re.search(rf"CREATE TABLE {table} ", BOOTSTRAP + "".join(change.sql for change in feature.schema))
+    ]
+    assert foreign == []
+
+
+@pytest.mark.parametrize("holding", REGISTRY.holdings, ids=lambda holding: holding.table)
+def test_rules_fit_their_table(holding: Holding, tables: apsw.Connection) -> None:
+    """A wrong name would otherwise show only when a user deletes something."""
+    rules = [(kind, rule) for kind in KINDS for rule in holding.rules(kind)]
+    for kind, rule in (*rules, ("vm", holding.join), ("vm", holding.move)):
+        if isinstance(rule, Block | Delete):
+            selected = rule.named_by if isinstance(rule, Block) else "*"
+            sql = f"SELECT {selected} FROM {holding.table} WHERE {rule.where or f'{kind} = ?1'}"
+            assert tables.execute(sql, ("no such ID",)).fetchall() == []
+    needed = {*holding.sealed, *(("vm", "node") if isinstance(holding.move, Follow) else ())}
+    for rule in (holding.clone, holding.join):
+        needed |= {"vm", *rule.reset} if isinstance(rule, Copy) else set()
+    assert needed <= set(columns_of(tables, holding.table))
+
+
+def test_rows_that_a_join_copies_have_only_references_that_it_translates(tables: apsw.Connection) -> None:
+    """It finds the IDs of the other cluster for the columns ``node``, ``pool`` and ``network``, and for no others."""
+    copied = {holding.table for holding in REGISTRY.holdings if isinstance(holding.join, Copy)}
+    assert copied
+    assert [(table, column) for table, column, kind in references(tables) if table in copied and column != kind] == []
+
+
+def test_rows_of_a_vm_need_rules_for_clone_join_and_move() -> None:
+    with pytest.raises(TypeError, match="they need: join, move"):
+        Holding("note", vm=Delete(), node=Keep(), clone=LEFT_OUT)

@@ -15,7 +15,8 @@ from girginosvm.daemon.cluster.join_token import SECRET_BYTES, encode_token, has
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
 from girginosvm.daemon.secrets import already_shown
 from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import commands, join_conflicts, join_tokens, requests, responses, service
+from girginosvm.features.membership import commands, join_tokens, requests, responses, service
+from girginosvm.features.join import conflicts
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
@@ -98,7 +99,7 @@ class AdmissionHandler:
             rows = service.members(reader)
             if any(row.id == request.member for row in rows):  # a retry of a node that was admitted
                 return rows, ()
-            return rows, join_conflicts.find_conflicts(
+            return rows, conflicts.find_conflicts(
                 reader, request.name, request.address, request.brought, release=request.release, level=request.level
             )
 

@@ -17,7 +17,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.join.commands import ImportVm, vms_to_import
-from girginosvm.features.membership.join_conflicts import cluster_network_name
+from girginosvm.features.join.conflicts import cluster_network_name
 from girginosvm.features.membership.responses import (
     ImportedImage,
     ImportedNetwork,

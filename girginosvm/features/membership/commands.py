@@ -13,7 +13,8 @@ from girginosvm.core.errors import Conflict, Forbidden, NotFound, SafetyCheckFai
 from girginosvm.core.fields import Name, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.center import service as centers
-from girginosvm.features.membership import join_conflicts, leader_preference, responses, service
+from girginosvm.features.membership import leader_preference, responses, service
+from girginosvm.features.join import conflicts
 from girginosvm.features.membership.join_tokens import TokenHash
 from girginosvm.features.membership.responses import DrainResult, LeaderPreferenceResult
 from girginosvm.features.node import service as nodes
@@ -121,7 +122,7 @@ class AdmitMember(Command, frozen=True, kw_only=True):
             raise Forbidden(
                 "member-gone", f"member ID {self.member} was removed; {self.name} must join under a new one"
             )
-        conflicts = join_conflicts.find_conflicts(
+        conflicts = conflicts.find_conflicts(
             tx, self.name, self.address, self.brought, release=self.release, level=self.level
         )
         if conflicts:

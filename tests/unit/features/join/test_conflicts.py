@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import Conflict
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.membership.join_conflicts import find_conflicts
+from girginosvm.features.join.conflicts import find_conflicts
 from girginosvm.features.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.vm.commands import CreateVm

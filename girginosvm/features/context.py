@@ -43,6 +43,7 @@ class NodeContext:
         clock: Clock,
         log: Logger,
         progress: dict[str, int],
+        handlers: Callable[[type], dict[Any, Any]],
         trigger: Callable[[str], None] = lambda feature: None,
         peers: Peers | None = None,
         log_clock: LogClock | None = None,
@@ -68,6 +69,8 @@ class NodeContext:
         self.progress = progress
         # Starts a round of another feature's reconciler, after a change on the host that no table shows.
         self.trigger = trigger
+        # Returns the handlers of all features for the subclasses of a type, such as the tasks of VMs.
+        self.handlers = handlers
         # The other nodes.
         self.peers: Peers = peers or NoPeers()
         # Returns why the VMs of this node may no longer belong to it, or an empty text. Called before a VM starts, with

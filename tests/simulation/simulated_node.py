@@ -24,6 +24,7 @@ from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.image.reconciler import ImageReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.node.reconciler import NodeReconciler
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.reconciler import StorageReconciler
 from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.host import FakeHost
@@ -123,6 +124,7 @@ class Node:
     def start(self) -> None:
         """Start a new agent, without any state of the previous one."""
         context = NodeContext(
+            handlers=REGISTRY.handlers,
             node=NODE,
             node_name="h1",
             settings=self._settings,

@@ -15,6 +15,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.peers import Peers
 from girginosvm.daemon.agent.controllers import Controller, Reconciler
 from girginosvm.features.context import NodeContext
+from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import NODE, Engine
@@ -45,6 +46,7 @@ class ReconcilerHarness:
         self.reported = asyncio.Event()
         self.block_reports = False  # reports of the reconcilers hang
         self.context = NodeContext(
+            handlers=REGISTRY.handlers,
             node=node,
             node_name="h1",
             settings=settings.load(str(root), {}),

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from girginosvm.core.host.processor_types import CpuModel, GuestProcessor, HostProcessor
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service
 from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.vm.reports import ReportVm
@@ -40,7 +41,7 @@ def report_running(engine: Engine, vm: str, processor: GuestProcessor | None = N
 
 def boot(engine: Engine, vm: str) -> None:
     """Let the node of a VM report a new guest, which has the VM's settings and the processor of that node."""
-    settings, host = service.get_settings(engine.reader, vm), service.host_processor(engine.reader, node_of(engine, vm))
+    settings, host = service.get_settings(engine.reader, vm), host_processor(engine.reader, node_of(engine, vm))
     assert host is not None
     guest = GuestProcessor(model=settings.cpu_model, machine_type=settings.machine_type or host.machine_types[0])
     report_running(engine, vm, guest.started_on(host))

@@ -27,9 +27,9 @@ from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster.responses import LostMember
 from girginosvm.features.ha.policy_commands import ArmHa
 from girginosvm.features.installation.commands import ReportInstallation
+from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust, StoreCa
 from girginosvm.features.membership.commands import (
-    AdmitMember,
     DrainMember,
     ReportMember,
     SetLeaderPreference,

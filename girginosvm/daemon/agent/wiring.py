@@ -153,6 +153,7 @@ def _build_context(
         membership, raft_client.status, raft_client.read_barrier, query_database=query_database, clock=base.clock
     )
     return NodeContext(
+        handlers=REGISTRY.handlers,
         node=identity.member,
         node_name=base.node_name,
         cluster=identity.cluster,

@@ -15,8 +15,9 @@ from girginosvm.daemon.cluster.join_token import SECRET_BYTES, encode_token, has
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
 from girginosvm.daemon.secrets import already_shown
 from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import commands, join_tokens, requests, responses, service
-from girginosvm.features.join import conflicts
+from girginosvm.features.join import conflicts as join_conflicts
+from girginosvm.features.join.admission import AdmitMember
+from girginosvm.features.membership import join_tokens, requests, responses, service
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
@@ -99,7 +100,7 @@ class AdmissionHandler:
             rows = service.members(reader)
             if any(row.id == request.member for row in rows):  # a retry of a node that was admitted
                 return rows, ()
-            return rows, conflicts.find_conflicts(
+            return rows, join_conflicts.find_conflicts(
                 reader, request.name, request.address, request.brought, release=request.release, level=request.level
             )
 
@@ -111,7 +112,7 @@ class AdmissionHandler:
             request.request.encode(), [request.name, *hosts], member_uri(addresses.cluster, request.member)
         )
         outcome = await self._propose(
-            commands.AdmitMember(
+            AdmitMember(
                 token_hash=token_hash,
                 member=request.member,
                 name=request.name,

@@ -9,6 +9,7 @@ from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.policy import has_enough_nodes
 from girginosvm.features.migration.start import address_conflict
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import missing_settings
 from girginosvm.state.reader import Reader
@@ -59,7 +60,7 @@ def load_facts(db: Reader | Tx, row: Row, now_ms: int, *, taken_bytes: int = 0) 
         "SELECT DISTINCT node FROM ha_decision WHERE action = 'failover' AND at_ms > ? AND node <> ? ORDER BY node",
         (now_ms - _RATE_WINDOW_MS, row["node_name"]),
     )
-    missing = missing_settings(processors.host_processor(db, row["standby"]), processors.get_settings(db, row["id"]))
+    missing = missing_settings(host_processor(db, row["standby"]), processors.get_settings(db, row["id"]))
     return FailoverFacts(
         node=row["node_name"],
         standby=row["standby_name"],

@@ -24,6 +24,7 @@ from girginosvm.features.ha.facts import (
     recent_failovers,
 )
 from girginosvm.features.ha.policy import Policy, load_policy
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
 from girginosvm.features.timestamps import rfc3339
@@ -64,7 +65,7 @@ def _with_cause(reader: Reader, row: Row, reason: Message) -> Message:
 def _migration_warnings(reader: Reader, row: Row) -> list[Message]:
     guest, standby = (
         processors.guest_processor(reader, get_vm(reader, row["id"])),
-        processors.host_processor(reader, row["standby"]),
+        host_processor(reader, row["standby"]),
     )
     if guest and standby and lacks_to_continue(standby, guest):
         return [message("ha.no-migration", standby=row["standby_name"])]

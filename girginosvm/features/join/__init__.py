@@ -1,12 +1,16 @@
-"""Imports the VMs of a node that joins the cluster, with all that other features have of them."""
+"""Admits a node to the cluster, and takes over its VMs with all that other features have of them."""
 
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.join import commands
+from girginosvm.features.join import admission, commands
 
 MANIFEST: Final = Feature(
     name="join",
-    actions=(commands.ImportVm,),
-    event_messages={"vm.brought": "VM {name} joined the cluster with its node"},
+    actions=(admission.AdmitMember, commands.ImportVm),
+    event_messages={
+        "membership.admitted": "node {name} was admitted to the cluster",
+        "membership.admitted.brings": "node {name} was admitted to the cluster, with {what}",
+        "vm.brought": "VM {name} joined the cluster with its node",
+    },
 )

@@ -1,7 +1,6 @@
-"""Commands that change the members: report, admit, drain, and the leader preference. See also ``removal``.
+"""Commands that change the members: report, drain, and the leader preference. See also ``removal``.
 
-Nodes propose the ones with the permission ``membership.report`` by themselves: about themselves, or after they have
-checked a join token.
+Nodes propose the ones with the permission ``membership.report`` about themselves.
 """
 
 from __future__ import annotations
@@ -12,10 +11,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import Name, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.center import service as centers
-from girginosvm.features.membership import leader_preference, responses, service
-from girginosvm.features.join import conflicts
-from girginosvm.features.membership.join_tokens import TokenHash
+from girginosvm.features.membership import leader_preference, service
 from girginosvm.features.membership.responses import DrainResult, LeaderPreferenceResult
 from girginosvm.features.node import service as nodes
 from girginosvm.state.sqlite import Row
@@ -87,73 +83,6 @@ class ReportMember(Command, frozen=True, kw_only=True):
         )
         if row is None or row["state"] == "joining":
             tx.event("membership.joined", "membership", self.member, event_text("membership.joined", name=self.name))
-        return {"member": self.member}
-
-
-@action(
-    "POST /v1/membership/members",
-    permission="membership.report",
-    summary="Admit a node that has a join token",
-    audit="admit node {name} to the cluster",
-    response=Answer,
-    levels=(1, 2),
-)
-class AdmitMember(Command, frozen=True, kw_only=True):
-    """A node proposes this after it has checked the token. Of two nodes with the same token, only one is admitted."""
-
-    token_hash: TokenHash
-    member: MemberId
-    name: Name
-    address: HostPort
-    api: HostPort
-    witness: Annotated[bool, field("The node is a witness: it votes and runs no VMs.")] = False
-    brought: Annotated[responses.NodeInventory, field("VMs, networks, pools and images of the node.")] = (
-        responses.NodeInventory()
-    )
-    release: Release = ""
-    level: Level = 1
-
-    def apply(self, tx: Tx) -> Answer:
-        service.check_token(tx, self.token_hash, self.member, tx.log_time_ms)
-        service.check_addresses(self.address, self.api)
-        if tx.one("SELECT 1 FROM member WHERE id = ?", (self.member,)):
-            return {"member": self.member}
-        if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (self.member,)):
-            raise Forbidden(
-                "member-gone", f"member ID {self.member} was removed; {self.name} must join under a new one"
-            )
-        conflicts = conflicts.find_conflicts(
-            tx, self.name, self.address, self.brought, release=self.release, level=self.level
-        )
-        if conflicts:
-            raise Conflict("join-conflicts", "; ".join(conflicts[:20]))
-        lost_id = service.lost_node_named(tx, self.name)
-        abandoned_id = service.abandoned_join(tx, self.name, self.address)
-        for former_id in filter(None, (lost_id, abandoned_id)):  # the operators' settings for the host still apply
-            nodes.move_settings_to(tx, former_id, self.member)
-            centers.move_settings_to(tx, former_id, self.member)
-        if lost_id:  # its VMs come back with it, under their own ids
-            nodes.delete_node(tx, lost_id)
-        if abandoned_id:
-            service.remove_member(tx, abandoned_id, self.name, "it was let in again under another id")
-        tx.execute("UPDATE join_token SET used_by = ? WHERE token_hash = ?", (self.member, self.token_hash))
-        tx.insert(
-            "member",
-            id=self.member,
-            created_index=tx.index,
-            name=self.name,
-            address=self.address,
-            api=self.api,
-            state="joining",
-            witness=int(self.witness),
-            at_ms=tx.log_time_ms,
-            drained=0,
-            lead=service.previous_leader_preference(tx, abandoned_id, lost_id),
-        )
-        nodes.record_release(tx, self.member, self.release, self.level)
-        inventory = self.brought.text if tx.version > 1 else self.brought.stored_text
-        code = "membership.admitted.brings" if inventory else "membership.admitted"
-        tx.event("membership.admitted", "membership", self.member, event_text(code, name=self.name, what=inventory))
         return {"member": self.member}
 
 

@@ -288,3 +288,25 @@ def check_reachable(*addresses: str) -> None:
     for address in addresses:
         if reason := unreachable_reason(address):
             raise Invalid("body-invalid", reason, hint="on the node that joins, set address in girginosvm.toml")
+
+
+def use_token(tx: Tx, token_hash: str, member: str) -> None:
+    """Record that a join token has admitted a node, so that it admits no other."""
+    tx.execute("UPDATE join_token SET used_by = ? WHERE token_hash = ?", (member, token_hash))
+
+
+def insert_joining_member(tx: Tx, member: str, name: str, address: str, api: str, *, witness: bool, lead: str) -> None:
+    """Insert a node that was admitted. It is ``joining`` until it reports itself."""
+    tx.insert(
+        "member",
+        id=member,
+        created_index=tx.index,
+        name=name,
+        address=address,
+        api=api,
+        state="joining",
+        witness=int(witness),
+        at_ms=tx.log_time_ms,
+        drained=0,
+        lead=lead,
+    )

@@ -12,10 +12,9 @@ from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import parse_message, shown_text
 from girginosvm.features.node import records
+from girginosvm.features.node.processors import host_level, host_processor, level_name
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
 from girginosvm.features.node.service import UNRESPONSIVE_SQL, stale_nodes
-from girginosvm.features.processor.overview import host_level, level_name
-from girginosvm.features.processor.service import host_processor
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader

@@ -9,6 +9,7 @@ from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service
 from girginosvm.features.processor.compatibility import name_features
 from girginosvm.features.processor.overview import describe_default
@@ -77,7 +78,7 @@ class ReportProcessor(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        name, before = nodes.get_node(tx, self.node).name, service.host_processor(tx, self.node)
+        name, before = nodes.get_node(tx, self.node).name, host_processor(tx, self.node)
         nodes.reject_stale_report(tx, self.node, "processor", self.sequence)
         encoded = msgspec.json.encode(self.processor).decode()
         tx.execute("INSERT OR REPLACE INTO node_processor VALUES (?, ?)", (self.node, encoded))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor, x86_level
+from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.features.node.processors import host_level, host_processors, level_name
 from girginosvm.features.processor import service
 from girginosvm.features.processor.responses import DefaultCpuModel, OfferedCpuModel
 from girginosvm.state.reader import Reader
@@ -16,19 +17,9 @@ _RECOMMENDED_LEVEL: Final = 3
 _MAX_NAMED_NODES: Final = 5
 
 
-def level_name(level: int) -> str:
-    """Return a level of the x86-64 psABI as people write it, or an empty text for 0."""
-    return f"x86-64-v{level}" if level else ""
-
-
-def host_level(host: HostProcessor) -> int:
-    """Return the level of the x86-64 psABI that guests with the model ``host`` get."""
-    return x86_level(frozenset(host.features))
-
-
 def _hosts_by_name(db: Reader | Tx) -> dict[str, HostProcessor]:
     """Witnesses run no VMs, so their processors do not count."""
-    hosts = service.host_processors(db)
+    hosts = host_processors(db)
     rows = db.all(
         "SELECT id, node.name FROM node LEFT JOIN member USING (id) WHERE witness IS NOT 1 ORDER BY node.name"
     )

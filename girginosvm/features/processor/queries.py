@@ -5,7 +5,8 @@ from typing import Annotated
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.node import service as nodes
-from girginosvm.features.processor import overview, service
+from girginosvm.features.node.processors import host_level, host_processor, level_name
+from girginosvm.features.processor import overview
 from girginosvm.features.processor.responses import CpuModels, DefaultCpuModel, NodeProcessor
 from girginosvm.state.reader import Reader
 
@@ -54,14 +55,14 @@ class ShowNodeProcessor(Query, frozen=True, kw_only=True):
     node: Annotated[NameOrId, field("Node.", resource="node")]
 
     def fetch(self, reader: Reader) -> NodeProcessor:
-        name, host = nodes.node_name(reader, self.node), service.host_processor(reader, self.node)
+        name, host = nodes.node_name(reader, self.node), host_processor(reader, self.node)
         if host is None:
             return NodeProcessor(node=name, reported=False)
         return NodeProcessor(
             node=name,
             reported=True,
             vendor=host.vendor,
-            level=overview.level_name(overview.host_level(host)),
+            level=level_name(host_level(host)),
             features=list(host.features),
             cpu_models=[model.name for model in host.models],
             machine_types=list(host.machine_types),

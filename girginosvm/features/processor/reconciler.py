@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.context import NodeContext
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service
 from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.work_queue import WorkQueue
@@ -29,7 +30,7 @@ class ProcessorReconciler:
         if not await self._context.read(self._can_report):
             return _WAIT_S
         node, processor = self._context.node, await self._context.host.facts.processor()
-        if processor != await self._context.read(lambda reader: service.host_processor(reader, node)):
+        if processor != await self._context.read(lambda reader: host_processor(reader, node)):
             await self._context.propose(ReportProcessor(node=node, processor=processor))
         return None
 

@@ -6,15 +6,15 @@ The tables exist from feature level 3 on. Before that, and for a node that has r
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import Annotated, Final
 
 import msgspec
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid
-from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor, HostProcessor
+from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
+from girginosvm.features.node.processors import host_processor, host_processors
 from girginosvm.features.processor.compatibility import ProcessorSettings, lacks_to_continue, lacks_to_start
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
@@ -29,12 +29,6 @@ LATEST_MACHINE_TYPE: Final = "latest"
 QemuName = Annotated[str, msgspec.Meta(min_length=1, max_length=63)]
 
 
-@lru_cache(maxsize=64)
-def _decode_host(text: str) -> HostProcessor:
-    """Cached: each placement reads the processors of all nodes, and few of them differ."""
-    return msgspec.json.decode(text, type=HostProcessor)
-
-
 def decode_guest(text: str) -> GuestProcessor | None:
     """Return the processor in a column, or None if the column is empty."""
     return msgspec.json.decode(text, type=GuestProcessor) if text else None
@@ -43,18 +37,6 @@ def decode_guest(text: str) -> GuestProcessor | None:
 def encode_guest(guest: GuestProcessor | None) -> str:
     """Return a processor as the text of a column."""
     return msgspec.json.encode(guest).decode() if guest else ""
-
-
-def host_processors(db: Reader | Tx) -> dict[str, HostProcessor]:
-    """Return the processor of each node that has reported one, by the node's id."""
-    rows = db.all("SELECT * FROM node_processor ORDER BY node")
-    return {row["node"]: _decode_host(row["processor"]) for row in rows}
-
-
-def host_processor(db: Reader | Tx, node: str) -> HostProcessor | None:
-    """Return the processor of a node, or None before its report."""
-    row = db.one("SELECT processor FROM node_processor WHERE node = ?", (node,))
-    return _decode_host(row["processor"]) if row else None
 
 
 def default_model(db: Reader | Tx) -> str:

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
@@ -48,7 +49,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
 
 def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
     """Saved memory moves with its VM, also to a node on which the guest in it cannot continue."""
-    guest, host = processors.decode_guest(snapshot.processor), processors.host_processor(tx, vm.node)
+    guest, host = processors.decode_guest(snapshot.processor), host_processor(tx, vm.node)
     if guest and host and (reason := lacks_to_continue(host, guest)):
         node = nodes.node_name(tx, vm.node)
         raise Conflict(

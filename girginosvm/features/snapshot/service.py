@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.vm.records import Vm, disks_of
@@ -83,5 +84,5 @@ def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str
         )
         set_saved_processor(tx, row.id, processors.decode_guest(row.processor))
         # Memory that an earlier release has saved is taken to fit the node that had it.
-        if row.memory_path and not row.processor and (host := processors.host_processor(tx, row.node)):
+        if row.memory_path and not row.processor and (host := host_processor(tx, row.node)):
             set_saved_processor(tx, row.id, GuestProcessor(model=HOST_MODEL, machine_type="").started_on(host))

@@ -165,6 +165,7 @@ class SimulatedNode:
         )
         self._controllers = controllers = ControllerManager(self._log)
         context = NodeContext(
+            handlers=REGISTRY.handlers,
             node=self.id,
             node_name=self.id,
             settings=Settings(root=f"/proc/self/root{self._root}"),  # a pool below /dev would be a volume group

@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 
 from girginosvm.core.errors import HostError, InternalError, Problem
 from girginosvm.features.context import NodeContext
-from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
@@ -20,7 +19,7 @@ _POLL_S: Final = 0.2
 
 
 class TaskContext(NamedTuple):
-    """The first argument of a handler. The second is its task."""
+    """What the handler of a task gets besides the task itself."""
 
     node: NodeContext
     vm: DesiredVm
@@ -46,7 +45,7 @@ async def wait_until(condition: Callable[[], Awaitable[bool]]) -> None:
 
 
 class TaskExecutor:
-    """A result is kept until the log has it, so that a missing quorum does not repeat the work."""
+    """Runs tasks. A result is kept until the log has it, so that a missing quorum does not repeat the work."""
 
     def __init__(self, context: NodeContext, steps: StepExecutor) -> None:
         self._context = context
@@ -55,7 +54,7 @@ class TaskExecutor:
         self._reports: dict[str, ReportTask] = {}
 
     async def run(self, vm: DesiredVm) -> None:
-        """Raises the problems after which it is tried again."""
+        """Run the task of a VM and report its end. After a problem that is raised, the task is tried again."""
         assert vm.task is not None
         report = self._reports.get(vm.id)
         if report is None or report.task != vm.task.created_index:
@@ -64,7 +63,7 @@ class TaskExecutor:
         del self._reports[vm.id]
 
     async def _carry_out(self, vm: DesiredVm, task: Task, index: int) -> ReportTask:
-        self._handlers = self._handlers or REGISTRY.handlers(Task)
+        self._handlers = self._handlers or self._context.handlers(Task)
         report = partial(ReportTask, vm=vm.id, node=self._context.node, task=index)
         if task.pauses_guest:  # after a crash the guest does not wait for a quorum
             await self._context.host.snapshots.resume_guest(vm.id)

@@ -23,6 +23,7 @@ from girginosvm.features.auth.token_commands import CreateToken
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image.commands import UploadImage
 from girginosvm.features.membership.join_tokens import CreateJoinToken
+from girginosvm.features.registry import REGISTRY
 from girginosvm.http.backend import Caller, Result, Upload
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.hypervisor.fake.host import FakeHost
@@ -121,6 +122,7 @@ async def test_repeated_join_token_request_does_not_show_the_secret_again(node: 
 
 async def test_repeated_upload_stores_the_image_once(node: LogNode, tmp_path: Path) -> None:
     context = NodeContext(
+        handlers=REGISTRY.handlers,
         node=NODE,
         node_name="h1",
         settings=Settings(root=str(tmp_path)),

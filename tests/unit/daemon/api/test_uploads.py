@@ -17,6 +17,7 @@ from girginosvm.core.settings import Settings
 from girginosvm.daemon.api.uploads import ImageUploads, prepare_file
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image.commands import UploadImage
+from girginosvm.features.registry import REGISTRY
 from girginosvm.http.backend import Upload
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import ADMIN
@@ -81,6 +82,7 @@ async def test_failed_upload_keeps_its_file_only_if_it_may_be_recorded(
 ) -> None:
     """The image then has a second name, by which the next start finds out whether it was recorded."""
     context = NodeContext(
+        handlers=REGISTRY.handlers,
         node="n1",
         node_name="h1",
         settings=Settings(root=str(tmp_path)),

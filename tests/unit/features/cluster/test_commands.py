@@ -13,8 +13,9 @@ from girginosvm.core.feature_levels import HIGHEST_SUPPORTED as OLD
 from girginosvm.core.feature_levels import INACTIVE_AFTER_MS
 from girginosvm.core.logger import Logger
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
-from girginosvm.features.membership.commands import AdmitMember, ReportMember
+from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.join.conflicts import find_conflicts
+from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.membership.join_tokens import RecordJoinToken
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.membership.responses import NodeInventory

@@ -9,8 +9,9 @@ import pytest
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Invalid, NotFound, Unauthenticated
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
+from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.membership import join_tokens, responses, service
-from girginosvm.features.membership.commands import AdmitMember, ReportMember
+from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.membership.join_tokens import ListJoinTokens, RecordJoinToken, RevokeJoinToken
 from tests.support.feature_engine import ADMIN, Engine
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member

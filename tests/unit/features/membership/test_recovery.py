@@ -16,8 +16,9 @@ from girginosvm.features.center.service import list_centers
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster.responses import LostMember
 from girginosvm.features.image.commands import RecordImage
+from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.membership import service
-from girginosvm.features.membership.commands import AdmitMember, ReportMember, SetLeaderPreference
+from girginosvm.features.membership.commands import ReportMember, SetLeaderPreference
 from girginosvm.features.membership.join_tokens import RecordJoinToken
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.membership.responses import ImportedVm, NodeInventory

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict, Invalid, NotFound, SafetyCheckFaile
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.settings import Settings
 from girginosvm.features.context import NodeContext
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.queries import ListDisks
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
@@ -60,6 +61,7 @@ def test_adopted_vm_is_not_built_filtered_or_deleted(engine: Engine) -> None:
     report_domain(engine)
     engine.run(AdoptVm(vm=VM))
     context = NodeContext(
+        handlers=REGISTRY.handlers,
         node=NODE,
         node_name="h1",
         settings=Settings(),

@@ -1,4 +1,4 @@
-// The frame around all pages, and which page an address shows.
+// Builds the frame around all pages, and shows the page of the current address in it.
 // A page is {element, crumbs()}, and may have {table, create, stay(name, rest), close(), end()}.
 import { servingCenter, startClusterUpdates, stopClusterUpdates, watchCluster } from "./cluster_state.js";
 import { h, loadIcons } from "./components/dom.js";
@@ -8,57 +8,17 @@ import { operationsDrawer } from "./components/frame/operations_drawer.js";
 import { markCurrentPage, sidebar, updateSidebar } from "./components/frame/sidebar.js";
 import { updateStatusBanner } from "./components/frame/status_banner.js";
 import { showCrumbs, topBar, updateClusterStatus } from "./components/frame/top_bar.js";
+import { modulePlaceholder } from "./components/module_placeholder.js";
 import { updateProgress } from "./components/progress.js";
 import { updateWriteButtons } from "./components/write_buttons.js";
 import { currentUser, refreshRole } from "./http.js";
 import { t } from "./i18n.js";
 import { handleKey, showKeyboardHelp } from "./keyboard.js";
-import { clusterPage } from "./pages/cluster/cluster.js";
-import { installPage } from "./pages/cluster/install.js";
-import { joinPage } from "./pages/cluster/join.js";
-import { createPage } from "./pages/create.js";
-import { newSecurityGroupPage, securityGroupPage } from "./pages/firewall/security_group.js";
-import { securityGroupsPage } from "./pages/firewall/security_groups.js";
-import { replicasPage } from "./pages/ha/replicas.js";
-import { addressHistoryPage } from "./pages/network/address_history.js";
-import { networksPage } from "./pages/network/networks.js";
-import { evacuationPage } from "./pages/node/evacuation.js";
-import { nodePage } from "./pages/node/node.js";
-import { nodesPage } from "./pages/node/nodes.js";
-import { eventsPage, operationsPage } from "./pages/operations_and_events.js";
-import { overviewPage } from "./pages/overview.js";
-import { settingsPage } from "./pages/settings.js";
+import { findRoute } from "./pages/routes.js";
 import { signInPage } from "./pages/sign_in.js";
-import { imagesPage } from "./pages/storage/images.js";
-import { storagePage } from "./pages/storage/storage.js";
-import { uploadPage } from "./pages/storage/upload.js";
-import { vmsPage } from "./pages/vm/vms.js";
 import { currentPlace, go, to } from "./router.js";
 import { connect, disconnect, stream, watch, watchStream } from "./store.js";
 
-// By the first part of the address; each takes the rest of it.
-const PAGES = {
-  overview: overviewPage,
-  machines: vmsPage,
-  nodes: ([name, part]) => (part === "evacuation" ? evacuationPage(name) : name ? nodePage(name) : nodesPage()),
-  cluster: ([form]) =>
-    form === "install"
-      ? installPage()
-      : ["join", "witness"].includes(form)
-        ? joinPage(form === "witness")
-        : clusterPage(),
-  network(rest) {
-    if (rest[0] === "groups") return rest[1] ? securityGroupPage(rest[1]) : securityGroupsPage();
-    return rest[0] === "history" ? addressHistoryPage() : networksPage(rest);
-  },
-  storage: storagePage,
-  replicas: replicasPage,
-  images: (rest) => (rest[0] === "upload" ? uploadPage() : imagesPage(rest)),
-  operations: operationsPage,
-  events: eventsPage,
-  settings: settingsPage,
-};
-const formPage = (key) => (key === "groups" ? newSecurityGroupPage() : createPage(key));
 const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover"];
 const root = document.getElementById("root");
 let page = null;
@@ -130,14 +90,22 @@ function showPage() {
     );
   }
   const [name = "overview", ...rest] = currentPlace().path;
-  if (!PAGES[name]) return go(to("overview"), { replace: true });
+  const route = findRoute(name, rest);
+  if (!route) return go(to("overview"), { replace: true });
   if (page?.stay?.(name, rest)) return showPlace(name);
   page?.end?.();
   pageName = name;
-  page = rest.at(-1) === "new" ? formPage(rest.length > 1 ? rest[0] : name) : PAGES[name](rest);
+  page = route.module.exports ? route.build() : loadingPage(name, route.module);
   frame.main.replaceChildren(page.element);
   frame.main.scrollTop = 0;
   showPlace(name);
+}
+
+// It is a page like any other, so going elsewhere or signing out ends it, and a late module shows nothing.
+function loadingPage(name, module) {
+  const title = t(`place.${name}`);
+  const heading = h("div", { class: "head pad-in" }, h("h1", {}, title));
+  return { ...modulePlaceholder(module, heading, showPage), crumbs: () => [[title, to(name)]] };
 }
 
 // In the sidebar, the top bar and the window's title.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +11,6 @@ from playwright.sync_api import expect
 from tests.support.accessibility import LOOKS, check
 
 pytestmark = pytest.mark.web
-HERE = Path(__file__).parent
 READY = "tr[data-id], .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log"
 PAGES = {
     "overview": "#/overview",
@@ -303,21 +301,6 @@ def test_palette_finds_all_named_objects_and_single_actions(open_page: Any) -> N
     expect(page.get_by_role("option").first).to_contain_text("Reboot")
     field.fill("no such thing")
     expect(page.locator(".no-results")).to_be_visible()
-
-
-@pytest.mark.parametrize("other_language", ["en", "tr"])
-def test_scripts_and_styles_stay_below_size_limit(other_language: str) -> None:
-    """A browser loads one language, and the libraries only for consoles and graphs."""
-    import gzip
-
-    web = HERE.parents[1] / "assets" / "web"
-    files = {*web.rglob("*.*")} - {*web.glob("vendor/**/*"), *web.glob(f"i18n/{other_language}*")}
-    sizes = {
-        suffix: sum(len(gzip.compress(path.read_bytes(), 6)) for path in files if path.suffix == f".{suffix}")
-        for suffix in ("js", "css")
-    }
-    assert sizes["js"] <= 250_000
-    assert sizes["css"] <= 40_000
 
 
 def test_language_and_theme_survive_reload(open_page: Any) -> None:

@@ -1,18 +1,22 @@
 // The use of CPU, memory, disks and network over an hour, a day or a month.
 import { get } from "../http.js";
 import { t } from "../i18n.js";
+import { lazyModule } from "../lazy_modules.js";
 import { preference } from "../router.js";
 import { h } from "./dom.js";
 import { errorBox } from "./forms/dialog.js";
+import { loadFailure } from "./module_placeholder.js";
 
 const RANGES = ["hour", "day", "month"];
 const REFRESH_MS = 30_000;
+const chartsModule = lazyModule("components/charts.js");
 
 /** `path`: that of a VM or a node; `heading`: the tag of the title. Returns {element, end()}. */
 export function graphs(path, heading) {
   let range = RANGES.find((name) => name === preference("range")) ?? RANGES[0];
   let [charts, lastRequest] = [null, 0];
   const error = errorBox();
+  const failure = h("div");
   const note = h("p", { class: "muted pad" }, t("loading"));
   const grid = h("div", { class: "graphs", hidden: true });
   const buttons = RANGES.map((name) =>
@@ -33,9 +37,11 @@ export function graphs(path, heading) {
     try {
       const metrics = await get(`${path}/metrics?range=${range}`);
       const hasData = metrics.memory_bytes.concat(metrics.cpu_percent).some((value) => value !== null);
-      const makeCharts = hasData && !charts && (await (await import("./charts.js")).loadCharts());
+      const module = hasData && !charts && (await chartsModule.load().catch(() => null));
+      const makeCharts = module && (await module.loadCharts());
       if (request !== lastRequest) return;
       error.clear();
+      failure.replaceChildren(hasData && !charts && !module ? loadFailure() : "");
       note.textContent = t("graph.none");
       [note.hidden, grid.hidden] = [hasData, !hasData];
       if (makeCharts) charts = makeCharts(grid);
@@ -50,7 +56,7 @@ export function graphs(path, heading) {
   const clock = setInterval(() => document.hidden || load(), REFRESH_MS);
   load();
   return {
-    element: h("section", { class: "section graph-section" }, head, error.box, note, grid),
+    element: h("section", { class: "section graph-section" }, head, error.box, failure, note, grid),
     end() {
       lastRequest += 1;
       clearInterval(clock);

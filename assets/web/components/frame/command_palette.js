@@ -1,75 +1,17 @@
-// Search for VMs, nodes, actions and pages (Ctrl+K). "shut down web" finds the action and its VM.
+// Search for VMs, nodes, actions and pages (Ctrl+K).
 import { readOnlyReason } from "../../cluster_state.js";
 import { t } from "../../i18n.js";
-import { nodeActions } from "../../pages/node/node_actions.js";
-import { adopt, canStart, powerOff, reboot, shutDown, start } from "../../pages/vm/vm_actions.js";
-import { isAllowed, mayOpenForm } from "../../permissions.js";
+import { lazyModule } from "../../lazy_modules.js";
+import { mayOpenForm } from "../../permissions.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { h, icon } from "../dom.js";
 import { dialog } from "../forms/dialog.js";
+import { loadFailure } from "../module_placeholder.js";
 import { nodeState, stateMark, vmMark } from "../status.js";
 
 const MAX_RESULTS = 8;
-const MIN_ACTION_LENGTH = 3;
-
-const withoutEllipsis = (text) => text.replace("…", "");
-
-// Actions that are possible on a VM now: {icon, text, action, isWrite}. Those with `isWrite` need a quorum.
-function vmActions(vm) {
-  const writeAction = (icon, key, action) => ({
-    icon,
-    text: withoutEllipsis(t(key)),
-    action: () => action(vm),
-    isWrite: true,
-  });
-  if (vm.ours === false) return isAllowed("vm.create") ? [writeAction("check", "adopt", adopt)] : [];
-  const power =
-    vm.state === "running"
-      ? [
-          writeAction("power", "stop", shutDown),
-          writeAction("power", "off", powerOff),
-          writeAction("reboot", "reboot", reboot),
-        ]
-      : canStart(vm)
-        ? [writeAction("start", "start", start)]
-        : [];
-  return [
-    ...(isAllowed("vm.power") ? power : []),
-    ...(isAllowed("vm.console")
-      ? [{ icon: "console", text: t("tab.serial"), action: () => go(to("machines", vm.id, "serial")) }]
-      : []),
-    { icon: "events", text: t("tab.history"), action: () => go(to("machines", vm.id, "history")) },
-  ];
-}
-
-// Everything that has a name and actions. Nodes are few and come first.
-function* actionTargets() {
-  for (const node of rowsOf("nodes").values())
-    yield [
-      node.name,
-      "",
-      () => nodeActions(node).map((action) => ({ ...action, text: withoutEllipsis(action.text), isWrite: true })),
-    ];
-  for (const vm of rowsOf("vms").values()) yield [vm.name, vm.node, () => vmActions(vm)];
-}
-
-function findActions(query) {
-  const terms = query.split(/\s+/);
-  // One word is a name or an action: "reboot" finds the VMs that can be rebooted.
-  const isAction = terms.length === 1 && query.length >= MIN_ACTION_LENGTH;
-  const lines = [];
-  for (const [name, location, actionsOf] of isAction || terms.length > 1 ? actionTargets() : []) {
-    if (!isAction && !terms.some((term) => name.toLowerCase().includes(term))) continue;
-    for (const { icon: iconName, text, action, isWrite } of actionsOf()) {
-      const searched = (isAction ? text : `${text} ${name}`).toLowerCase();
-      if (terms.every((term) => searched.includes(term)))
-        lines.push({ mark: icon(iconName), text, target: name, detail: "", end: location, action, isWrite });
-    }
-    if (lines.length >= MAX_RESULTS) break;
-  }
-  return lines.slice(0, MAX_RESULTS);
-}
+const actions = lazyModule("pages/palette_actions.js");
 
 // Other objects with a name: list, page, icon.
 const RESOURCES = [
@@ -120,7 +62,7 @@ function findEntries(text, pages) {
         address: to("machines", vm.id),
       })),
     ...findResources(query),
-    ...findActions(query),
+    ...(actions.exports?.findActions(query, MAX_RESULTS) ?? []),
   );
   const forms = [
     ["vm.create", "machines", "new"],
@@ -228,6 +170,15 @@ export function openPalette(pages) {
     box.close();
     lines[n].action ? lines[n].action() : go(lines[n].address);
   }
+  // The actions arrive between the other lines. The selection stays on its line, so that Enter does what it showed.
+  function addActions() {
+    const { address } = lines[active] ?? {};
+    lines = findEntries(input.value, pages);
+    active = address ? Math.max(0, lines.map((line) => line.address).indexOf(address)) : 0;
+    draw();
+  }
   search();
   input.focus();
+  // The palette does not wait for them, or the first letters typed would be taken for shortcuts.
+  if (!actions.exports) actions.load().then(addActions, () => noResults.after(loadFailure()));
 }

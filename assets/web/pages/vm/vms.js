@@ -5,15 +5,20 @@ import { withDocumentation } from "../../components/documentation_link.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
 import { gridView } from "../../components/lists/grid_view.js";
+import { lazyDetail } from "../../components/lists/lazy_detail.js";
 import { listPage } from "../../components/lists/list_page.js";
 import { masterDetail } from "../../components/lists/master_detail.js";
 import { treeView } from "../../components/lists/tree_view.js";
 import { isOnUnreachableNode, isRunning, isStale, statusText, vmMark } from "../../components/status.js";
 import { mebibytes, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
-import { watchStream } from "../../store.js";
-import { vmDetail } from "./vm.js";
+import { rowsOf, watchStream } from "../../store.js";
 import { vmSelection } from "./vm_bulk.js";
+
+const vmDetail = lazyDetail("pages/vm/vm.js", "vmDetail", (id) => ({
+  back: t("place.machines"),
+  title: rowsOf("vms").get(id)?.name ?? t("detail"),
+}));
 
 /** The columns of the list. */
 const vmColumns = () => [

@@ -1,0 +1,60 @@
+// Says which page an address shows, and which module has to be loaded for it.
+import { lazyModule } from "../lazy_modules.js";
+
+// Returns a function that takes the arguments of the page, which is the export `name` of `file`.
+function lazyPage(file, name) {
+  const module = lazyModule(`pages/${file}`);
+  return (...values) => ({ module, build: () => module.exports[name](...values) });
+}
+
+// Pages are preloaded in this order, so those come first that matter when a node fails.
+const overview = lazyPage("overview.js", "overviewPage");
+const cluster = lazyPage("cluster/cluster.js", "clusterPage");
+const nodes = lazyPage("node/nodes.js", "nodesPage");
+const node = lazyPage("node/node.js", "nodePage");
+const vms = lazyPage("vm/vms.js", "vmsPage");
+const replicas = lazyPage("ha/replicas.js", "replicasPage");
+const operations = lazyPage("operations_and_events.js", "operationsPage");
+const events = lazyPage("operations_and_events.js", "eventsPage");
+const evacuation = lazyPage("node/evacuation.js", "evacuationPage");
+const networks = lazyPage("network/networks.js", "networksPage");
+const addressHistory = lazyPage("network/address_history.js", "addressHistoryPage");
+const securityGroups = lazyPage("firewall/security_groups.js", "securityGroupsPage");
+const securityGroup = lazyPage("firewall/security_group.js", "securityGroupPage");
+const newSecurityGroup = lazyPage("firewall/security_group.js", "newSecurityGroupPage");
+const storage = lazyPage("storage/storage.js", "storagePage");
+const images = lazyPage("storage/images.js", "imagesPage");
+const upload = lazyPage("storage/upload.js", "uploadPage");
+const settings = lazyPage("settings.js", "settingsPage");
+const create = lazyPage("create.js", "createPage");
+const install = lazyPage("cluster/install.js", "installPage");
+const join = lazyPage("cluster/join.js", "joinPage");
+
+// By the first part of the address; each takes the rest of it.
+const ROUTES = {
+  overview,
+  machines: vms,
+  nodes: ([name, part]) => (part === "evacuation" ? evacuation(name) : name ? node(name) : nodes()),
+  cluster([form]) {
+    if (form === "install") return install();
+    return ["join", "witness"].includes(form) ? join(form === "witness") : cluster();
+  },
+  network(rest) {
+    if (rest[0] === "groups") return rest[1] ? securityGroup(rest[1]) : securityGroups();
+    return rest[0] === "history" ? addressHistory() : networks(rest);
+  },
+  storage,
+  replicas,
+  images: (rest) => (rest[0] === "upload" ? upload() : images(rest)),
+  operations,
+  events,
+  settings,
+};
+
+/** The route of an address: {module, build()}, or null. `build()` makes the page once `module` is loaded. */
+export function findRoute(name, rest) {
+  if (!Object.hasOwn(ROUTES, name)) return null;
+  if (rest.at(-1) !== "new") return ROUTES[name](rest);
+  const key = rest.length > 1 ? rest[0] : name;
+  return key === "groups" ? newSecurityGroup() : create(key);
+}

@@ -372,6 +372,7 @@ export default {
   "title.vm-exists": "Bu kimlikte bir sanal makine var",
   "title.vm-has-copy": "Kaybedilen düğümün bir sanal makinesini başka bir düğüm çalıştırabilir",
   "title.vm-has-snapshots": "Sanal makinenin anlık görüntüleri var",
+  "title.vm-in-use": "Bu sanal makineye hâlâ ihtiyaç duyuluyor",
   "title.vm-migrating": "Sanal makine başka bir düğüme taşınıyor",
   "title.vm-missing": "Sanal makine bulunamadı",
   "title.vm-not-responding": "Sanal makine yanıt vermiyor",

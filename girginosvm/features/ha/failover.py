@@ -17,6 +17,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm.records import LeftoverKind, Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, request_change
 from girginosvm.features.vm.tasks import cancel_task
+from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -128,8 +129,8 @@ def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> Operatio
             (host, vm, row.name, row.generation, LeftoverKind.TAKEN_OVER.value),
         )
     tx.execute("UPDATE vm_found SET state = 'stopped', reason = 'host failed' WHERE vm = ?", (vm,))
-    nodes.delete_report_numbers(tx, f"vm {vm}")
-    tx.execute("UPDATE placement SET node = ?, generation = ? WHERE vm = ?", (node, row.generation + 1, vm))
-    return request_change(
+    started = request_change(
         tx, msgspec.structs.replace(row, node=node), kind, node=node, power="on", stop_mode="", stop_by_ms=0
     )
+    removals.follow_vm(tx, vm)
+    return started

@@ -20,6 +20,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.records import LeftoverKind
+from girginosvm.state import removals
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
@@ -106,11 +107,10 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
                 "WHERE vm = ? AND n = ?",
                 (migration["pool"], disk.path, disk.format, int(is_whole), self.vm, disk.number),
             )
-        tx.execute("UPDATE placement SET node = ?, generation = ? WHERE vm = ?", (target, generation, self.vm))
+        removals.follow_vm(tx, self.vm)
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (self.vm, target))
         state = "state = 'paused', reason = 'migration'"
         tx.execute(f"UPDATE vm_found SET {state} WHERE vm = ? AND state <> 'stopped'", (self.vm,))
-        nodes.delete_report_numbers(tx, f"vm {self.vm}")
         operations.attribute_events(tx, self.vm, generation)
         if target == self.node:
             self._record_new_disks(

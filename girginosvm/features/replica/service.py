@@ -104,8 +104,6 @@ def remove_replicas(tx: Tx, vm: str) -> None:
 
 def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None:
     """Remove the copies of a VM that is deleted. With ``keeps_disks``, the copy on ``node`` becomes a retained disk."""
-    for device in device_paths(tx, vm).values():
-        tx.execute("DELETE FROM vm_disk WHERE vm = ? AND path = ?", (vm, device))
     if keeps_disks:
         tx.execute("UPDATE replica SET keeps = 1 WHERE vm = ? AND node = ? AND removing = 0", (vm, node))
     remove_replicas(tx, vm)

@@ -11,10 +11,8 @@ from girginosvm.features.storage.records import (
     find_pool,
     find_retained_disk_at,
 )
-from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -65,38 +63,31 @@ def pool_capacity(db: Database, pool: str) -> PoolCapacity:
     return PoolCapacity(pool_row.name, pool_row.path, nodes)
 
 
-def retain_disks(tx: Tx, vm: str, name: str, node: str, *, disks_never_created: tuple[int, ...] = ()) -> None:
-    """Retain the disks of a VM that is deleted. They stay provisioned, and linked clones still need their image,
-    until a user deletes or forgets them. Disks in ``disks_never_created`` have no file and are skipped."""
-    for disk in tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,)):
-        if disk["n"] not in disks_never_created:
-            _retain_disk(tx, disk, name, node)
+def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str) -> None:
+    """Retain a disk that its VM no longer uses. It stays provisioned until a user deletes or forgets it.
 
-
-def release_disk(tx: Tx, vm: VmView, disk: Row, *, purge: bool) -> None:
-    """Take a disk from a VM that no longer uses it. It is retained, or with ``purge`` deleted by its node."""
-    tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm.id, disk["n"]))
-    _retain_disk(tx, disk, vm.name, vm.node)
-    tx.execute("UPDATE disk_kept SET deleting = ? WHERE path = ? AND node = ?", (int(purge), disk["path"], vm.node))
-
-
-def _retain_disk(tx: Tx, disk: Row, name: str, node: str) -> None:
+    ``image`` is the one that it needs as a linked clone, or empty.
+    """
     # A VM that was adopted with a retained disk before version 2 has left the disk's row, with the image that it
     # needs.
-    before = remove_retained_disk(tx, node, disk["path"]) if tx.version > 1 else None
-    image = "" if disk["full_copy"] else disk["image"]
+    before = remove_retained_disk(tx, node, path) if tx.version > 1 else None
     tx.insert(
         "disk_kept",
         id=tx.new_id(),
         created_index=tx.index,
-        path=disk["path"],
-        pool=disk["pool"] or (before.pool if before else ""),
+        path=path,
+        pool=pool or (before.pool if before else ""),
         node=node,
-        size_bytes=max(disk["size_bytes"], before.size_bytes if before else 0),
+        size_bytes=max(size_bytes, before.size_bytes if before else 0),
         image=image or (before.image if before else ""),
-        vm_name=name,
+        vm_name=vm_name,
         at_ms=tx.log_time_ms,
     )
+
+
+def purge_disk(tx: Tx, node: str, path: str) -> None:
+    """Let a node delete one of its retained disks."""
+    tx.execute("UPDATE disk_kept SET deleting = 1 WHERE path = ? AND node = ?", (path, node))
 
 
 def remove_retained_disk(tx: Tx, node: str, path: str) -> RetainedDisk | None:

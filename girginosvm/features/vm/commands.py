@@ -3,11 +3,12 @@
 from typing import Annotated, Literal
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, SafetyCheckFailed
+from girginosvm.core.errors import Conflict, InUse, SafetyCheckFailed
 from girginosvm.core.fields import Name, NameOrId, VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.core.parsing.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
@@ -34,6 +35,7 @@ from girginosvm.features.vm.service import (
     request_change,
     save_placement,
 )
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
 Tag = Annotated[
@@ -307,6 +309,9 @@ class DestroyVm(Command, frozen=True, kw_only=True):
                 f"cannot delete VM {row.name}: it is running",
                 hint=f"shut it down first (girginosvm vm stop {row.name}), or use --force to power it off",
             )
+        if obstacle := removals.find_obstacle(tx, tx.holdings, "vm", self.vm):
+            detail = phrase("cannot delete VM {name}: {reason}", name=row.name, reason=obstacle.reason)
+            raise InUse("vm-in-use", detail, hint=obstacle.hint)
         deletion = "purge" if self.purge else "keep"
         if row.deletion == "purge" and not self.purge:
             raise Conflict("vm-doomed", f"VM {row.name} is already being deleted together with its disks")

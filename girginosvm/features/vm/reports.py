@@ -1,5 +1,6 @@
 """Commands with which a node reports on its VMs. Nodes report differences only."""
 
+from collections.abc import Collection
 from typing import Annotated, Final
 
 import msgspec
@@ -9,15 +10,15 @@ from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
-from girginosvm.features.vm.service import skip_reboots
-from girginosvm.state.sqlite import Row
+from girginosvm.features.vm.records import Vm, disks_of
+from girginosvm.features.vm.rows import retain_disk
+from girginosvm.features.vm.service import get_vm, skip_reboots
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -70,7 +71,7 @@ class ReportVm(
             return {"vm": self.vm}
         nodes.reject_stale_report(tx, self.node, f"vm {self.vm}", self.sequence)
         if self.state == "gone" and row["doomed"] and self.observed_generation >= row["generation"]:
-            return self._delete_vm(tx, row)
+            return self._delete_vm(tx, get_vm(tx, self.vm))
         before = tx.one("SELECT * FROM vm_found WHERE vm = ?", (self.vm,))
         generation = self.observed_generation
         if self.state == "gone" and row["doomed"]:  # an earlier deletion was done; that does not mean the VM was ready
@@ -109,20 +110,20 @@ class ReportVm(
             operations.set_step(tx, self.vm, self.step)
         return {"vm": self.vm}
 
-    def _delete_vm(self, tx: Tx, row: Row) -> dict[str, str]:
+    def _delete_vm(self, tx: Tx, vm: Vm) -> dict[str, str]:
+        keeps_disks = vm.deletion == "keep"
+        replicated: Collection[str] = ()  # their nodes retain the files below them
         if tx.version > 1:
-            replicas.release_deleted_vm(tx, self.vm, self.node, keeps_disks=row["doomed"] == "keep")
-        if row["doomed"] == "keep":
-            storage.retain_disks(tx, self.vm, row["name"], self.node, disks_never_created=self.disks_never_created)
-        operations.finish(tx, self.vm, self.observed_generation)
-        operations.fail_parts(tx, self.vm)
-        networks.release(tx, self.vm)
-        for table in ("vm_disk", "vm_nic", "vm_found", "placement"):
-            tx.execute(f"DELETE FROM {table} WHERE vm = ?", (self.vm,))
-        tx.execute("DELETE FROM vm WHERE id = ?", (self.vm,))
-        nodes.delete_report_numbers(tx, f"vm {self.vm}")
-        tx.event("vm.destroyed", "vm", self.vm, event_text("vm.destroyed", name=row["name"]))
-        return {"vm": self.vm}
+            replicated = replicas.device_paths(tx, vm.id).values()
+            replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=keeps_disks)
+        for disk in disks_of(tx, vm.id) if keeps_disks else ():
+            if disk.path not in replicated and disk.n not in self.disks_never_created:
+                retain_disk(tx, vm, disk)
+        operations.finish(tx, vm.id, self.observed_generation)
+        operations.fail_parts(tx, vm.id)
+        removals.delete(tx, "vm", vm.id)
+        tx.event("vm.destroyed", "vm", vm.id, event_text("vm.destroyed", name=vm.name))
+        return {"vm": vm.id}
 
 
 @action(

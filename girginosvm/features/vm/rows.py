@@ -102,7 +102,18 @@ def delete_disk(tx: Tx, vm: str, n: int) -> None:
 
 def release_disk(tx: Tx, vm: Vm, disk: Disk, *, purge: bool) -> None:
     """Take a disk from a VM that no longer uses it. It is retained, or with ``purge`` deleted by its node."""
-    storage.release_disk(tx, vm, msgspec.structs.asdict(disk), purge=purge)
+    delete_disk(tx, vm.id, disk.n)
+    retain_disk(tx, vm, disk)
+    if purge:
+        storage.purge_disk(tx, vm.node, disk.path)
+
+
+def retain_disk(tx: Tx, vm: Vm, disk: Disk) -> None:
+    """Add a disk of a VM to the retained ones."""
+    image = "" if disk.full_copy else disk.image
+    storage.retain_disk(
+        tx, vm.node, disk.path, pool=disk.pool, size_bytes=disk.size_bytes, image=image, vm_name=vm.name
+    )
 
 
 def insert_nic(tx: Tx, nic: Nic) -> None:

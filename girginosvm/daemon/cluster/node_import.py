@@ -27,7 +27,7 @@ from girginosvm.features.membership.responses import (
 )
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.definition import default_preset
-from girginosvm.features.network.service import all_networks
+from girginosvm.features.network.records import Network, all_networks
 from girginosvm.features.storage.commands import AddPool, ImportDisk
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -74,9 +74,9 @@ def node_inventory(reader: Reader, node: str) -> NodeInventory:
     return NodeInventory(
         vms=vms,
         networks=tuple(
-            ImportedNetwork(*(row[name] for name in ImportedNetwork.__struct_fields__))
-            for row in all_networks(reader)
-            if row["name"] in used_networks
+            ImportedNetwork(*(getattr(network, name) for name in ImportedNetwork.__struct_fields__))
+            for network in all_networks(reader)
+            if network.name in used_networks
         ),
         pools=tuple(ImportedPool(row["name"], row["path"]) for row in _select_pools(reader, node)),
         images=tuple(ImportedImage(row["id"], row["name"], row["sha256"]) for row in _select_images(reader, node)),
@@ -92,7 +92,7 @@ def build_import_plan(reader: Reader, node: str, decrypt: Callable[[str], str], 
     used_networks = {nic.network for vm in vms for nic in vm.nics}
     plan = ImportPlan(
         pools=_pools_to_import(reader, node),
-        networks=tuple(_add_network(row) for row in all_networks(reader) if row["name"] in used_networks),
+        networks=tuple(_add_network(network) for network in all_networks(reader) if network.name in used_networks),
         images=tuple(_record_image(row, node) for row in _select_images(reader, node)),
         vms=vms,
         previous_archive=archive,
@@ -111,23 +111,23 @@ def build_leave_plan(reader: Reader, node: str) -> bytes:
     return msgspec.msgpack.encode(plan) if disks else b""
 
 
-def _add_network(row: Row) -> AddNetwork:
+def _add_network(network: Network) -> AddNetwork:
     command = AddNetwork(
-        name=row["name"],
-        bridge=row["bridge"],
-        cidr=row["cidr"],
-        gateway=row["gateway"],
-        kind=row["kind"],
-        range_start="" if row["addresses"] else _format_ipv4(row["range_start"]),
-        range_end="" if row["addresses"] else _format_ipv4(row["range_end"]),
-        dns=tuple(text for text in msgspec.json.decode(row["dns"]) if ":" in text or is_usable_name_server(text)),
-        addresses=tuple(row["addresses"].split()),
-        slaac=bool(row["slaac"]),
-        **{name: row[name] for name in ("mtu", "vlan", "cidr6", "gateway6", "node", "project")},
+        name=network.name,
+        bridge=network.bridge,
+        cidr=network.cidr,
+        gateway=network.gateway,
+        kind=network.kind,
+        range_start="" if network.addresses else _format_ipv4(network.range_start),
+        range_end="" if network.addresses else _format_ipv4(network.range_end),
+        dns=tuple(text for text in msgspec.json.decode(network.dns) if ":" in text or is_usable_name_server(text)),
+        addresses=tuple(network.addresses.split()),
+        slaac=network.slaac,
+        **{name: getattr(network, name) for name in ("mtu", "vlan", "cidr6", "gateway6", "node", "project")},
     )
     # A cluster at feature level 1 accepts only the default.
-    is_default = row["firewall"] == default_preset(row)
-    return command if is_default else msgspec.structs.replace(command, firewall=row["firewall"])
+    is_default = network.firewall == default_preset(network)
+    return command if is_default else msgspec.structs.replace(command, firewall=network.firewall)
 
 
 def _record_image(row: Row, node: str) -> RecordImage:

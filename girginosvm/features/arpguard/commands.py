@@ -1,4 +1,4 @@
-"""Commands of the ARP guard."""
+"""Commands that pin and unpin a gateway, and the report of a node about the devices that have claimed its address."""
 
 from typing import Annotated, Final
 
@@ -10,10 +10,10 @@ from girginosvm.core.fields import NameOrId, ReportNumber, field
 from girginosvm.core.host.network_types import PinViolation
 from girginosvm.core.host.networks import parse_address
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.arpguard.queries import describe_port, reported_violations
-from girginosvm.features.network.service import get_network
+from girginosvm.features.arpguard.queries import describe_port
+from girginosvm.features.arpguard.records import find_pin, reported_violations
+from girginosvm.features.network.records import Network, get_network
 from girginosvm.features.node import service as nodes
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MAX_VIOLATIONS: Final = 500
@@ -21,12 +21,12 @@ Bridge = Annotated[NameOrId, field("Bridge or name of a network.", resource="net
 Gateway = Annotated[str, field("IPv4 or IPv6 address of the gateway; empty: that of the network.", max_length=45)]
 
 
-def gateway_address(network: Row, text: str) -> str:
-    """The address that a user means. Raises Invalid."""
+def gateway_address(network: Network, text: str) -> str:
+    """Return the address that a user has typed, or else that of the network's gateway. Raises Invalid."""
     try:
-        return str(parse_address(text or network["gateway"] or network["gateway6"]))
+        return str(parse_address(text or network.gateway or network.gateway6))
     except ValueError as error:
-        detail = f"{text!r} is not an IP address" if text else f"network {network['name']} has no gateway; use --ip"
+        detail = f"{text!r} is not an IP address" if text else f"network {network.name} has no gateway; use --ip"
         raise Invalid("address-invalid", detail, errors=(FieldError("/ip", detail),)) from error
 
 
@@ -59,7 +59,7 @@ class PinGateway(Command, frozen=True, kw_only=True):
     force: Annotated[bool, field("Pin it although the gateway does not answer with this MAC address.")] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        bridge, macs, pin = get_network(tx, self.bridge)["bridge"], ", ".join(self.macs), tx.new_id()
+        bridge, macs, pin = get_network(tx, self.bridge).bridge, ", ".join(self.macs), tx.new_id()
         tx.execute("DELETE FROM pin WHERE network = ? AND address = ?", (self.bridge, self.ip))
         tx.insert("pin", id=pin, created_index=tx.index, network=self.bridge, address=self.ip, macs=" ".join(self.macs))
         tx.event(
@@ -89,7 +89,7 @@ class UnpinGateway(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         network = get_network(tx, self.bridge)
-        address, bridge = gateway_address(network, self.ip), network["bridge"]
+        address, bridge = gateway_address(network, self.ip), network.bridge
         if not tx.execute("DELETE FROM pin WHERE network = ? AND address = ?", (self.bridge, address)):
             raise NotFound("pin-missing", f"{address} is not pinned on {bridge}", hint="girginosvm arpguard status")
         tx.event(
@@ -119,12 +119,12 @@ class ReportViolations(Command, frozen=True, kw_only=True):
         known = reported_violations(tx, self.node)
         tx.execute("DELETE FROM pin_violation WHERE node = ?", (self.node,))
         for violation in self.violations:
-            pin = tx.one("SELECT * FROM pin WHERE id = ?", (violation.pin,))
+            pin = find_pin(tx, violation.pin)
             if pin is None:
                 continue
             tx.insert("pin_violation", node=self.node, **msgspec.structs.asdict(violation))
             if violation not in known:
-                values = {"address": pin["address"], "mac": violation.mac, "port": describe_port(tx, violation.port)}
+                values = {"address": pin.address, "mac": violation.mac, "port": describe_port(tx, violation.port)}
                 text = event_text("network.pin-violated", node=nodes.node_name(tx, self.node), **values)
-                tx.event("network.pin-violated", "network", pin["network"], text)
+                tx.event("network.pin-violated", "network", pin.network, text)
         return {"node": self.node}

@@ -11,11 +11,11 @@ from girginosvm.core.errors import FieldError, Invalid, SafetyCheckFailed
 from girginosvm.core.host.networks import parse_mac
 from girginosvm.features.arpguard.commands import PinGateway, gateway_address
 from girginosvm.features.context import NodeContext
-from girginosvm.features.network.service import get_network
+from girginosvm.features.network.records import get_network
 
 
 async def ask_gateway(context: NodeContext, command: PinGateway, actor: Actor) -> PinGateway:
-    """Raises SafetyCheckFailed ``gateway-differs``."""
+    """Complete the command from the gateway's answer. Raises SafetyCheckFailed ``gateway-differs`` if they disagree."""
     network = await context.read(lambda reader: get_network(reader, command.bridge))
     address = gateway_address(network, command.ip)
     try:
@@ -23,12 +23,12 @@ async def ask_gateway(context: NodeContext, command: PinGateway, actor: Actor) -
     except ValueError as error:
         raise Invalid("address-invalid", str(error), errors=(FieldError("/macs", str(error)),)) from error
     if not (command.force and macs):
-        answers = (await context.host.neighbours.probe(network["bridge"], (address,))).get(address, ())
+        answers = (await context.host.neighbours.probe(network.bridge, (address,))).get(address, ())
         if not (set(macs) & set(answers) if macs else len(answers) == 1):
             found = f"answers as {' and '.join(answers)}" if answers else "does not answer"
             raise SafetyCheckFailed(
                 "gateway-differs",
-                f"nothing was pinned: {address} {found} on bridge {network['bridge']} of node {context.node_name}",
+                f"nothing was pinned: {address} {found} on bridge {network.bridge} of node {context.node_name}",
                 hint="a wrong pin disconnects every VM on the bridge; if you are sure, use --mac with --force",
             )
         macs = macs or answers

@@ -1,18 +1,16 @@
-"""The pins, and who has violated them."""
+"""Lists the pinned gateways, with the devices that have claimed their addresses."""
 
 from typing import Final
 
 import msgspec
 
 from girginosvm.core.action import ListQuery, action
-from girginosvm.core.host.network_types import PinViolation
+from girginosvm.features.arpguard.records import PINS_SQL, StoredPin
 from girginosvm.features.node.service import node_name
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
-from girginosvm.state.tx import Tx
+from girginosvm.state.records import Database, Record
 
-PINS_SQL: Final = "SELECT pin.*, name, bridge FROM pin JOIN network ON network.id = pin.network"
 _COLUMNS: Final = {"id": "id", "network": "name", "bridge": "bridge", "ip": "address"}
 
 
@@ -43,27 +41,25 @@ class Pins(msgspec.Struct, frozen=True):
     applied_index: int
 
 
-def reported_violations(db: Reader | Tx, node: str) -> set[PinViolation]:
-    """What a node has reported last."""
-    rows = db.all("SELECT pin, port, mac FROM pin_violation WHERE node = ? ORDER BY pin, node, port, mac", (node,))
-    return {PinViolation(**row) for row in rows}
+class _Violation(Record, frozen=True, kw_only=True):
+    node: str
+    port: str
+    mac: str
 
 
-def describe_port(db: Reader | Tx, port: str) -> str:
-    """A port with the name of its VM."""
-    row = db.one("SELECT name FROM vm_nic JOIN vm ON vm.id = vm WHERE tap = ? AND network <> '' ORDER BY mac", (port,))
-    return f"{port} ({row['name']})" if row else port
+def describe_port(db: Database, port: str) -> str:
+    """Return the name of a port of a bridge, with the name of its VM if it has one."""
+    vm = db.value("SELECT name FROM vm_nic JOIN vm ON vm.id = vm WHERE tap = ? AND network <> '' ORDER BY mac", (port,))
+    return f"{port} ({vm})" if vm else port
 
 
-def _to_response(reader: Reader, row: Row) -> Pin:
-    senders = reader.all(
-        "SELECT * FROM pin_violation WHERE pin = ? ORDER BY pin, node, port, mac LIMIT 20", (row["id"],)
-    )
+def _to_response(reader: Reader, pin: StoredPin) -> Pin:
+    sql = "SELECT * FROM pin_violation WHERE pin = ? ORDER BY pin, node, port, mac LIMIT 20"
     blocked = [
-        BlockedSender(item["mac"], node_name(reader, item["node"]), describe_port(reader, item["port"]))
-        for item in senders
+        BlockedSender(violation.mac, node_name(reader, violation.node), describe_port(reader, violation.port))
+        for violation in reader.load(_Violation, sql, (pin.id,))
     ]
-    return Pin(row["id"], row["name"], row["bridge"], row["address"], row["macs"].split(), blocked)
+    return Pin(pin.id, pin.network_name, pin.bridge, pin.address, pin.macs.split(), blocked)
 
 
 @action(
@@ -73,5 +69,5 @@ class ListPins(ListQuery, frozen=True, kw_only=True):
     """With the devices that have claimed their addresses in the last hour. The event log has earlier ones."""
 
     def fetch(self, reader: Reader) -> Pins:
-        rows, cursor = fetch_page(reader, PINS_SQL, _COLUMNS, self) if reader.level > 1 else ([], "")
-        return Pins([_to_response(reader, row) for row in rows], cursor, reader.applied_index)
+        pins, cursor = load_page(StoredPin, reader, PINS_SQL, _COLUMNS, self)
+        return Pins([_to_response(reader, pin) for pin in pins], cursor, reader.applied_index)

@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.host.network_types import GatewayPin, PinViolation
 from girginosvm.features.arpguard.commands import MAX_VIOLATIONS, ReportViolations
-from girginosvm.features.arpguard.queries import PINS_SQL, reported_violations
+from girginosvm.features.arpguard.records import all_pins, reported_violations
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.load_desired import expected_interfaces
 from girginosvm.features.work_queue import WorkQueue
@@ -16,7 +16,7 @@ from girginosvm.state.reader import Reader
 
 
 class ArpGuardReconciler:
-    """A pin covers the ports that its bridge has, and those that our VMs will get."""
+    """Writes the pins into the kernel, for the ports that their bridges have and for those that VMs will get."""
 
     name = "arpguard"
     watched_tables = ("pin", "network", "vm_nic", "vm_migration", "vm_foreign")
@@ -42,18 +42,18 @@ class ArpGuardReconciler:
         await self._context.propose(ReportViolations(node=self._context.node, violations=violations))
 
     def _load(self, reader: Reader) -> tuple[list[GatewayPin], set[PinViolation]]:
-        rows = reader.all(PINS_SQL + " ORDER BY pin.id") if reader.level > 1 else []
-        if not rows:
+        stored = all_pins(reader)
+        if not stored:
             return [], set()
         nics = expected_interfaces(reader, self._context.node)
         pins = [
             GatewayPin(
-                row["id"],
-                row["bridge"],
-                row["address"],
-                tuple(row["macs"].split()),
-                tuple(nic["tap"] for nic in nics if nic["network"] == row["network"]),
+                pin.id,
+                pin.bridge,
+                pin.address,
+                tuple(pin.macs.split()),
+                tuple(nic.tap for nic in nics if nic.network.id == pin.network),
             )
-            for row in rows
+            for pin in stored
         ]
         return pins, reported_violations(reader, self._context.node)

@@ -11,6 +11,7 @@ from girginosvm.core.host.network_types import Verdict
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.firewall import service
+from girginosvm.features.firewall.records import VmFirewall, find_vm_firewall
 from girginosvm.features.firewall.rules import (
     MAX_GROUPS,
     MAX_RULES,
@@ -24,7 +25,6 @@ from girginosvm.features.firewall.rules import (
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MAX_REPORTED: Final = 200
@@ -46,33 +46,33 @@ class FirewallChange(msgspec.Struct, frozen=True, omit_defaults=True):
     confirm_by: str = ""
 
 
-def _change(tx: Tx, row: Row, policy: FirewallPolicy, confirm_within: str) -> FirewallChange:
+def _change(tx: Tx, firewall: VmFirewall, policy: FirewallPolicy, confirm_within: str) -> FirewallChange:
     try:
         seconds = parse_duration_s(confirm_within) if confirm_within else 0
     except ValueError as error:
         raise invalid("/confirm_within", str(error)) from error
     if confirm_within and not 0 < seconds <= 86_400:
         raise invalid("/confirm_within", "the time to confirm must be from 1s to 24h")
-    previous, expires_at_ms = (service.confirmed_policy(row), tx.log_time_ms + seconds * 1000) if seconds else (OPEN, 0)
-    service.store(tx, row["vm"], policy, previous=previous, expires_at_ms=expires_at_ms)
-    text = event_text("vm.firewall-set", name=row["name"])
-    tx.event("vm.firewall-set", "vm", row["vm"], text, policy=msgspec.json.encode(policy).decode())
-    return _start_operation(tx, row, expires_at_ms)
+    previous, expires_at_ms = (firewall.confirmed_policy, tx.log_time_ms + seconds * 1000) if seconds else (OPEN, 0)
+    service.store(tx, firewall.vm, policy, previous=previous, expires_at_ms=expires_at_ms)
+    text = event_text("vm.firewall-set", name=firewall.vm_name)
+    tx.event("vm.firewall-set", "vm", firewall.vm, text, policy=msgspec.json.encode(policy).decode())
+    return _start_operation(tx, firewall, expires_at_ms)
 
 
-def _start_operation(tx: Tx, row: Row, expires_at_ms: int) -> FirewallChange:
-    away = nodes.unreachable_name(tx, row["node"])
+def _start_operation(tx: Tx, firewall: VmFirewall, expires_at_ms: int) -> FirewallChange:
+    away = nodes.unreachable_name(tx, firewall.node)
     operation = operations.start(
         tx,
         kind="firewall.set",
         resource="firewall",
-        subject_id=operations.part_of(row["vm"], "firewall"),
-        name=row["name"],
-        node=row["node"],
-        generation=row["revision"] + 1,
+        subject_id=operations.part_of(firewall.vm, "firewall"),
+        name=firewall.vm_name,
+        node=firewall.node,
+        generation=firewall.revision + 1,
         step=message("step.node-away", node=away).stored_text if away else "accepted",
     )
-    return FirewallChange(row["vm"], operation, rfc3339(expires_at_ms) if expires_at_ms else "")
+    return FirewallChange(firewall.vm, operation, rfc3339(expires_at_ms) if expires_at_ms else "")
 
 
 @action(
@@ -106,7 +106,7 @@ class SetFirewall(Command, frozen=True, kw_only=True):
     revision: Annotated[int | None, field("Refuse the change unless the firewall still has this revision.")] = None
 
     def parts(self) -> dict[str, object]:
-        """The given parts of the policy."""
+        """Return the given parts of the policy."""
         return {name: value for name in FirewallPolicy.__struct_fields__ if (value := getattr(self, name)) is not None}
 
     def validate(self) -> None:
@@ -114,13 +114,13 @@ class SetFirewall(Command, frozen=True, kw_only=True):
             raise invalid("/rules", "the rules are missing or the file is empty; use --file, --rule or --group")
 
     def apply(self, tx: Tx) -> FirewallChange:
-        row = service.get_firewall(tx, self.vm)
-        if self.revision not in (None, row["revision"]):
-            raise PreconditionFailed("etag-mismatch", f"the firewall of VM {row['name']} was changed meanwhile")
-        present = service.policy_at(row, tx.log_time_ms)
+        firewall = service.get_firewall(tx, self.vm)
+        if self.revision not in (None, firewall.revision):
+            raise PreconditionFailed("etag-mismatch", f"the firewall of VM {firewall.vm_name} was changed meanwhile")
+        present = firewall.policy_at(tx.log_time_ms)
         is_first = present == OPEN and (self.rules is not None or bool(self.groups))
         policy = msgspec.structs.replace(FirewallPolicy() if is_first else present, **self.parts())
-        return _change(tx, row, policy, self.confirm_within)
+        return _change(tx, firewall, policy, self.confirm_within)
 
 
 @action(
@@ -162,10 +162,9 @@ class ApplyFirewall(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> FirewallChange:
-        row = service.get_firewall(tx, self.vm)
-        policy, previous = service.decode_policy(row["policy"]), service.decode_policy(row["previous"])
-        service.store(tx, self.vm, policy, previous=previous, expires_at_ms=row["expires_at_ms"])
-        return _start_operation(tx, row, row["expires_at_ms"])
+        firewall = service.get_firewall(tx, self.vm)
+        service.store(tx, self.vm, firewall.policy, previous=firewall.previous, expires_at_ms=firewall.expires_at_ms)
+        return _start_operation(tx, firewall, firewall.expires_at_ms)
 
 
 @action(
@@ -183,12 +182,12 @@ class ConfirmFirewall(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = service.get_firewall(tx, self.vm)
-        if row["expires_at_ms"] <= tx.log_time_ms:
-            detail = f"VM {row['name']} has no rules to confirm: they were confirmed already, or have expired"
-            raise Conflict("nothing-to-confirm", detail, hint=f"girginosvm fw show {row['name']}")
-        service.store(tx, self.vm, service.decode_policy(row["policy"]))
-        tx.event("vm.firewall-confirmed", "vm", self.vm, event_text("vm.firewall-confirmed", name=row["name"]))
+        firewall = service.get_firewall(tx, self.vm)
+        if firewall.expires_at_ms <= tx.log_time_ms:
+            detail = f"VM {firewall.vm_name} has no rules to confirm: they were confirmed already, or have expired"
+            raise Conflict("nothing-to-confirm", detail, hint=f"girginosvm fw show {firewall.vm_name}")
+        service.store(tx, self.vm, firewall.policy)
+        tx.event("vm.firewall-confirmed", "vm", self.vm, event_text("vm.firewall-confirmed", name=firewall.vm_name))
         return {"vm": self.vm, "state": "confirmed"}
 
 
@@ -220,11 +219,8 @@ class ReportFirewalls(Command, frozen=True, kw_only=True):
         nodes.reject_stale_report(tx, self.node, "firewalls", self.sequence)
         for report in self.firewalls:
             vm, why = report.vm, report.problem
-            row = tx.one(
-                "SELECT f.*, name FROM vm JOIN firewall f ON f.vm = vm.id WHERE id = ? AND node = ? ORDER BY id",
-                (vm, self.node),
-            )
-            if row is None:
+            firewall = find_vm_firewall(tx, vm)
+            if firewall is None or firewall.node != self.node or not firewall.revision:
                 continue
             tx.execute(
                 "INSERT OR REPLACE INTO firewall_found VALUES (?, ?, ?, ?)", (vm, self.node, report.revision, why)
@@ -232,8 +228,10 @@ class ReportFirewalls(Command, frozen=True, kw_only=True):
             subject = operations.part_of(vm, "firewall")
             operations.finish(tx, subject, report.revision, code="firewall-failed" if why else "", problem=why)
             if why:
-                tx.event("vm.firewall-failed", "vm", vm, event_text("vm.firewall-failed", name=row["name"], why=why))
-            if service.has_expired(row, tx.log_time_ms):
-                service.store(tx, vm, service.confirmed_policy(row))
-                tx.event("vm.firewall-expired", "vm", vm, event_text("vm.firewall-expired", name=row["name"]))
+                tx.event(
+                    "vm.firewall-failed", "vm", vm, event_text("vm.firewall-failed", name=firewall.vm_name, why=why)
+                )
+            if firewall.has_expired(tx.log_time_ms):
+                service.store(tx, vm, firewall.confirmed_policy)
+                tx.event("vm.firewall-expired", "vm", vm, event_text("vm.firewall-expired", name=firewall.vm_name))
         return {"node": self.node}

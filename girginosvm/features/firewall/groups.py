@@ -1,4 +1,4 @@
-"""Security groups: rules that several VMs share."""
+"""Commands and queries for security groups, which hold rules that several VMs share."""
 
 from typing import Annotated
 
@@ -9,12 +9,12 @@ from girginosvm.core.errors import InUse, NotFound
 from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall.commands import Document, Rules
-from girginosvm.features.firewall.effective_rules import group_rules
+from girginosvm.features.firewall.records import StoredGroup, group_named
 from girginosvm.features.firewall.rules import FirewallRule, invalid, named_groups
 from girginosvm.features.firewall.service import require_groups
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
 GroupRef = Annotated[NameOrId, field("Security group, by name or ID.", resource="group")]
@@ -39,27 +39,32 @@ class SecurityGroups(msgspec.Struct, frozen=True):
 
 def find_id(reader: Reader, text: str) -> str | None:
     """Find a group by id or name."""
-    if reader.level < 2:
-        raise NotFound("group-missing", "there is no security group before all nodes are upgraded")
-    row = reader.one("SELECT id FROM security_group WHERE ? IN (id, name) ORDER BY id", (text,))
-    return row["id"] if row else None
+    group: str | None = reader.value("SELECT id FROM security_group WHERE ? IN (id, name) ORDER BY id", (text,))
+    return group
 
 
-def _get_group(db: Reader | Tx, group: str) -> Row:
-    row = db.one("SELECT * FROM security_group WHERE id = ?", (group,))
-    if row is None:
+def _get_group(db: Database, group: str) -> StoredGroup:
+    found = db.load_one(StoredGroup, "SELECT * FROM security_group WHERE id = ?", (group,))
+    if found is None:
         raise NotFound("group-missing", f"there is no security group {group}")
-    return row
+    return found
 
 
-def _uses(db: Reader | Tx, name: str) -> list[Row]:
-    sql = "SELECT vm.name, is_member FROM security_group_use u JOIN vm ON vm.id = u.vm WHERE u.name = ?"
-    return db.all(sql + " ORDER BY vm.name, vm.id", (name,))
+class _Use(Record, frozen=True, kw_only=True):
+    """A VM that is a member of a group, or only names it in a rule."""
+
+    vm_name: str
+    is_member: bool
 
 
-def _to_response(reader: Reader, row: Row) -> SecurityGroup:
-    members = [use["name"] for use in _uses(reader, row["name"]) if use["is_member"]]
-    return SecurityGroup(row["id"], row["name"], members, group_rules(row))
+def _uses(db: Database, name: str) -> list[_Use]:
+    sql = "SELECT vm.name AS vm_name, is_member FROM security_group_use u JOIN vm ON vm.id = u.vm WHERE u.name = ?"
+    return db.load(_Use, sql + " ORDER BY vm.name, vm.id", (name,))
+
+
+def _to_response(reader: Reader, group: StoredGroup) -> SecurityGroup:
+    members = [use.vm_name for use in _uses(reader, group.name) if use.is_member]
+    return SecurityGroup(group.id, group.name, members, group.rules)
 
 
 @action(
@@ -73,10 +78,9 @@ class ListGroups(ListQuery, frozen=True, kw_only=True):
     """A security group has firewall rules that several VMs share."""
 
     def fetch(self, reader: Reader) -> SecurityGroups:
-        if reader.level < 2:
-            return SecurityGroups([], "", reader.applied_index)
-        rows, cursor = fetch_page(reader, "SELECT * FROM security_group", {"id": "id", "name": "name"}, self)
-        return SecurityGroups([_to_response(reader, row) for row in rows], cursor, reader.applied_index)
+        columns = {"id": "id", "name": "name"}
+        groups, cursor = load_page(StoredGroup, reader, "SELECT * FROM security_group", columns, self)
+        return SecurityGroups([_to_response(reader, group) for group in groups], cursor, reader.applied_index)
 
 
 @action(
@@ -115,10 +119,10 @@ class SetGroup(Command, frozen=True, kw_only=True):
     rules: Rules = None
 
     def apply(self, tx: Tx) -> dict[str, str | int]:
-        row = tx.one("SELECT id FROM security_group WHERE name = ?", (self.name,))
-        if row is not None and self.rules is None:
+        existing = group_named(tx, self.name)
+        if existing is not None and self.rules is None:
             raise invalid("/rules", f"security group {self.name} exists; give its new rules with --file or --rule")
-        group, rules = row["id"] if row else tx.new_id(), msgspec.json.encode(self.rules or ()).decode()
+        group, rules = existing.id if existing else tx.new_id(), msgspec.json.encode(self.rules or ()).decode()
         tx.execute(
             "INSERT INTO security_group VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET rules = excluded.rules",
             (group, tx.index, self.name, rules),
@@ -148,11 +152,11 @@ class RemoveGroup(Command, frozen=True, kw_only=True):
     group: GroupRef
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        name = _get_group(tx, self.group)["name"]
+        name = _get_group(tx, self.group).name
         tx.execute("DELETE FROM security_group WHERE id = ?", (self.group,))
-        others = tx.all("SELECT * FROM security_group WHERE instr(rules, ?) ORDER BY id", (name,))
-        users = [f"VM {use['name']}" for use in _uses(tx, name)]
-        users += [f"group {other['name']}" for other in others if name in named_groups(group_rules(other))]
+        others = tx.load(StoredGroup, "SELECT * FROM security_group WHERE instr(rules, ?) ORDER BY id", (name,))
+        users = [f"VM {use.vm_name}" for use in _uses(tx, name)]
+        users += [f"group {other.name}" for other in others if name in named_groups(other.rules)]
         if users:
             raise InUse("group-in-use", f"cannot delete security group {name}: it is used by {', '.join(users[:5])}")
         tx.event("group.removed", "group", self.group, event_text("group.removed", name=name))

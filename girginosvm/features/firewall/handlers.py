@@ -24,7 +24,7 @@ from girginosvm.features.firewall.queries import (
 )
 from girginosvm.features.firewall.rule_file import parse_rule_file
 from girginosvm.features.firewall.rules import PRESETS, FirewallPolicy, FirewallRule, invalid, normalize
-from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node.service import node_name
 from girginosvm.features.other_nodes import ask_node
 from girginosvm.features.timestamps import rfc3339
@@ -50,9 +50,9 @@ async def read_rules(context: NodeContext, command: SetFirewall | SetGroup, acto
 
 
 async def observe_firewall(context: NodeContext, request: ShowObservedFirewall, actor: Actor) -> ObservedFirewall:
-    """The counters are those of all interfaces together."""
-    nics = await context.read(lambda reader: networks.interfaces(reader, "vm.id = ?", request.vm))
-    taps = {nic["tap"] for nic in nics}
+    """Return the rules of a VM that this host's kernel has, with the counters of all its interfaces added up."""
+    nics = await context.read(lambda reader: interfaces_of(reader, request.vm))
+    taps = {nic.tap for nic in nics}
     filters = [spec for spec in await context.host.filter.observe() if spec.tap in taps]
     if not filters or filters[0].firewall is None:
         return ObservedFirewall(filters[0].revision if filters else None)
@@ -65,7 +65,7 @@ async def observe_firewall(context: NodeContext, request: ShowObservedFirewall, 
 
 
 async def show_firewall(context: NodeContext, request: ShowFirewall, actor: Actor) -> Firewall:
-    """The desired rules are shown also when the node does not answer."""
+    """Return the desired rules of a VM and, if its node answers, whether they are in force."""
     node, desired = await context.read(lambda reader: _load(reader, context, request.vm))
     firewall: Firewall = desired
     question = ShowObservedFirewall(vm=request.vm)
@@ -83,18 +83,18 @@ async def show_firewall(context: NodeContext, request: ShowFirewall, actor: Acto
 
 
 def _load(reader: Reader, context: NodeContext, vm: str) -> tuple[str, Firewall]:
-    row, now_ms = service.get_firewall(reader, vm), context.log_clock.now_ms(reader.log_time_ms)
-    policy = service.policy_at(row, now_ms)
+    stored, now_ms = service.get_firewall(reader, vm), context.log_clock.now_ms(reader.log_time_ms)
+    policy = stored.policy_at(now_ms)
     sql = "SELECT problem FROM firewall_found WHERE vm = ? AND revision = ? AND problem <> ''"
-    report = reader.one(sql, (vm, row["revision"])) if row["revision"] else None
-    return row["node"], Firewall(
-        vm=row["name"],
-        node=node_name(reader, row["node"]),
-        state="failed" if report else "pending",
+    problem = reader.value(sql, (vm, stored.revision)) or ""
+    return stored.node, Firewall(
+        vm=stored.vm_name,
+        node=node_name(reader, stored.node),
+        state="failed" if problem else "pending",
         preset=next((name for name, preset in PRESETS.items() if preset == policy), ""),
-        revision=row["revision"],
-        confirm_by=rfc3339(row["expires_at_ms"]) if row["expires_at_ms"] > now_ms else "",
-        problem=report["problem"] if report else "",
+        revision=stored.revision,
+        confirm_by=rfc3339(stored.expires_at_ms) if stored.expires_at_ms > now_ms else "",
+        problem=problem,
         policy=policy,
         rules=[_effective_rule(index, *pair) for index, pair in enumerate(EffectiveRules(reader).with_origins(policy))],
         observed_rules=[],

@@ -12,7 +12,7 @@ from girginosvm.core.host.networks import parse_address
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.effective_rules import EffectiveRules
 from girginosvm.features.firewall.rules import PORT_PROTOCOLS, FirewallPolicy, matches
-from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import interfaces_of
 from girginosvm.state.reader import Reader
 
 
@@ -114,18 +114,16 @@ class CheckPacket(Query, frozen=True, kw_only=True):
             raise _invalid("/remote", f"{self.remote!r} is not an IP address") from error
         if self.protocol in PORT_PROTOCOLS and not self.port:
             raise _invalid("/port", f"the protocol {self.protocol} needs a port")
-        policy = service.policy_at(service.get_firewall(reader, self.vm), reader.log_time_ms)
-        nic = next(
-            (nic for nic in networks.interfaces(reader, "vm.id = ?", self.vm) if nic["n"] == self.interface), None
-        )
+        policy = service.get_firewall(reader, self.vm).policy_at(reader.log_time_ms)
+        nic = next((nic for nic in interfaces_of(reader, self.vm) if nic.n == self.interface), None)
         if nic is None:
             raise _invalid("/interface", f"the VM has no interface {self.interface}")
-        if nic["assigned"] and not nic["address6" if ":" in remote else "address"]:
+        if nic.assigned and not (nic.address6 if ":" in remote else nic.address):
             return PacketVerdict(False, 0, "anti-spoofing")
         effective = EffectiveRules(reader)
         return next(
             PacketVerdict(rule.action == "accept", index + 1, effective.with_origins(policy)[index][0])
-            for index, rule in enumerate(effective.for_host(policy, nic["network"]))
+            for index, rule in enumerate(effective.for_host(policy, nic.network.id))
             if matches(rule, self.direction, self.protocol, self.port, remote)
         )
 

@@ -11,14 +11,13 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.features.context import NodeContext
-from girginosvm.features.firewall import service
 from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls
 from girginosvm.features.firewall.effective_rules import EffectiveRules
+from girginosvm.features.firewall.records import NO_FIREWALL, StoredFirewall
 from girginosvm.features.firewall.rules import OPEN
 from girginosvm.features.network.load_desired import expected_interfaces
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 # After a migration, how long the other side can continue a TCP connection that this host has not seen yet.
 ADOPTION_MS: Final = 300_000
@@ -28,16 +27,25 @@ FROM firewall f JOIN vm ON vm.id = f.vm LEFT JOIN firewall_found r ON r.vm = f.v
 WHERE f.vm IN (SELECT value FROM json_each(?) UNION SELECT id FROM vm WHERE node = ?) ORDER BY f.vm"""
 
 
+class _Firewall(StoredFirewall, frozen=True, kw_only=True):
+    """A firewall with the revision and the problem that the node of its VM has reported."""
+
+    vm: str
+    node: str
+    reported: int
+    problem: str
+
+
 class _Desired(msgspec.Struct, frozen=True):
-    """The filters with the id of their VM, and the rows of the firewalls."""
+    """The filters with the id of their VM, and the firewalls by the id of their VM."""
 
     filters: dict[InterfaceFilter, str]
-    firewalls: dict[str, Row]
+    firewalls: dict[str, _Firewall]
     now_ms: int
 
 
 class FirewallReconciler:
-    """All changes of a round are one transaction in the kernel."""
+    """Writes the filters of all interfaces. All changes of a round are one transaction in the kernel."""
 
     name = "firewall"
     watched_tables = ("firewall", "security_group", "network", "vm", "vm_nic", "vm_migration", "replica")
@@ -55,17 +63,17 @@ class FirewallReconciler:
         desired: _Desired = await self._context.read(self._load)
         problems = await self._apply(desired)
         reports = [
-            FirewallReport(vm, row["revision"], problems.get(vm, ""))
-            for vm, row in desired.firewalls.items()
-            if row["node"] == self._context.node
+            FirewallReport(vm, firewall.revision, problems.get(vm, ""))
+            for vm, firewall in desired.firewalls.items()
+            if firewall.node == self._context.node
             and (
-                (row["reported"], row["problem"]) != (row["revision"], problems.get(vm, ""))
-                or service.has_expired(row, desired.now_ms)
+                (firewall.reported, firewall.problem) != (firewall.revision, problems.get(vm, ""))
+                or firewall.has_expired(desired.now_ms)
             )
         ]
         if reports and not is_reporting:
             queue.submit("report", partial(self._report, tuple(reports[:MAX_REPORTED])))
-        left_ms = [row["expires_at_ms"] - desired.now_ms for row in desired.firewalls.values()]
+        left_ms = [firewall.expires_at_ms - desired.now_ms for firewall in desired.firewalls.values()]
         return min((ms / 1000 for ms in left_ms if ms > 0), default=None)
 
     async def _apply(self, desired: _Desired) -> dict[str, str]:
@@ -104,22 +112,19 @@ class FirewallReconciler:
 
     def _load(self, reader: Reader) -> _Desired:
         node, now_ms = self._context.node, self._context.log_clock.now_ms(reader.log_time_ms)
-        nics, effective, firewalls = expected_interfaces(reader, node), EffectiveRules(reader), {}
-        if reader.level > 1:
-            vms = msgspec.json.encode([nic["vm"] for nic in nics]).decode()
-            firewalls = {row["vm"]: row for row in reader.all(_FIREWALLS, (vms, node))}
-            arriving = reader.all(
-                "SELECT vm FROM vm_migration WHERE target = ? AND source <> target ORDER BY vm", (node,)
-            )
-            self._adopts_until_ms = {
-                vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms
-            }
-            self._adopts_until_ms |= {row["vm"]: now_ms + ADOPTION_MS for row in arriving}
+        nics, effective = expected_interfaces(reader, node), EffectiveRules(reader)
+        vms = msgspec.json.encode([nic.vm for nic in nics]).decode()
+        firewalls = {firewall.vm: firewall for firewall in reader.load(_Firewall, _FIREWALLS, (vms, node))}
+        arriving = reader.column(
+            "SELECT vm FROM vm_migration WHERE target = ? AND source <> target ORDER BY vm", (node,)
+        )
+        self._adopts_until_ms = {vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms}
+        self._adopts_until_ms |= dict.fromkeys(arriving, now_ms + ADOPTION_MS)
         filters = dict.fromkeys(self._context.selftest_filters, SELFTEST_VM)
         for nic in nics:
-            row, firewall = firewalls.get(nic["vm"], service.NO_FIREWALL), None
-            if (policy := service.policy_at(row, now_ms)) != OPEN:
-                rules, adopts = effective.for_host(policy, nic["network"]), nic["vm"] in self._adopts_until_ms
-                firewall = FirewallSpec(rules, nic["bridge"], nic["number"], nic["kind"] == "vpc", adopts)
-            filters[InterfaceFilter(nic["tap"], nic["mac"], nic["assigned"], firewall, row["revision"])] = nic["vm"]
+            firewall, network, spec = firewalls.get(nic.vm, NO_FIREWALL), nic.network, None
+            if (policy := firewall.policy_at(now_ms)) != OPEN:
+                rules, adopts = effective.for_host(policy, network.id), nic.vm in self._adopts_until_ms
+                spec = FirewallSpec(rules, network.bridge, network.number, network.kind == "vpc", adopts)
+            filters[InterfaceFilter(nic.tap, nic.mac, nic.assigned, spec, firewall.revision)] = nic.vm
         return _Desired(filters, firewalls, now_ms)

@@ -8,6 +8,7 @@ from girginosvm.core.fields import NameOrId, VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import get_network
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm import rows, tasks
@@ -68,7 +69,7 @@ class AddInterface(Command, frozen=True, kw_only=True):
         unsuitable = networks.nodes_without(tx, [self.network])
         for node in (row.node, *replicas.replica_nodes(tx, self.vm)):
             if node in unsuitable:
-                name = networks.get_network(tx, self.network)["name"]
+                name = get_network(tx, self.network).name
                 detail = f"node {nodes.node_name(tx, node)} does not have network {name}"
                 raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
         firewalls.require_chosen_policy(tx, row, self.network)

@@ -9,9 +9,9 @@ import msgspec
 
 from girginosvm.features.ipam.reservations import find_text
 from girginosvm.features.network import service as networks
-from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
-from girginosvm.state.tx import Tx
+from girginosvm.features.network.records import Interface, Network, interfaces
+from girginosvm.features.network.reservations import reserved_in
+from girginosvm.state.records import Database
 
 
 class SeenAddress(msgspec.Struct, frozen=True, order=True):
@@ -43,19 +43,16 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 def find_differences(
-    db: Reader | Tx, network: Row, seen: Iterable[SeenAddress], *, is_complete: bool
+    db: Database, network: Network, seen: Iterable[SeenAddress], *, is_complete: bool
 ) -> Iterator[Difference]:
-    """``is_complete``: all nodes have answered, so what was not seen is not there."""
-    name, nics = network["name"], networks.interfaces(db, "network.id = ?", network["id"])
-    by_mac, holders = {nic["mac"]: nic for nic in nics}, {text: nic for nic in nics for text in nic["assigned"]}
-    reserved = {
-        row["text"]: row
-        for row in db.all("SELECT * FROM reservation WHERE network = ? ORDER BY text", (network["id"],))
-    }
-    in_use = {network["gateway"], network["gateway6"]}
+    """Yield the differences in one network. ``is_complete``: all nodes have answered, so what was not seen is gone."""
+    name, nics = network.name, interfaces(db, "network.id = ?", network.id)
+    by_mac, holders = {nic.mac: nic for nic in nics}, {text: nic for nic in nics for text in nic.assigned}
+    reserved = {reservation.address: reservation for reservation in reserved_in(db, network.id)}
+    in_use = {network.gateway, network.gateway6}
     for item in seen:
-        text = find_text(network, item.address) if item.network == network["id"] else ""
-        if not text or (item.mac in by_mac and text in by_mac[item.mac]["assigned"]):
+        text = find_text(network, item.address) if item.network == network.id else ""
+        if not text or (item.mac in by_mac and text in by_mac[item.mac].assigned):
             continue
         if item.mac in by_mac:  # never reserved: a customer could report all addresses
             yield Difference("guest-differs", name, text, item.mac, _vm_name(db, by_mac[item.mac]))
@@ -65,27 +62,24 @@ def find_differences(
         elif text not in reserved and text not in in_use:
             yield Difference("unassigned", name, text, item.mac, item.vm)
         in_use.add(text)
-    for text, row in reserved.items():
-        if is_complete and row["mac"] and text not in in_use and not _belongs_to_vm(db, row["mac"]):
-            yield Difference("unused-reservation", name, text, row["mac"], row["note"])
-    leases = {
-        row["mac"]: row["text"]
-        for row in db.all("SELECT * FROM lease WHERE network = ? ORDER BY mac", (network["id"],))
-    }
+    for text, reservation in reserved.items():
+        if is_complete and reservation.mac and text not in in_use and not _belongs_to_vm(db, reservation.mac):
+            yield Difference("unused-reservation", name, text, reservation.mac, reservation.note)
+    leases = networks.leased_addresses(db, network.id)
     for mac, text in leases.items():
-        if mac not in by_mac or by_mac[mac]["address"] != text:
+        if mac not in by_mac or by_mac[mac].address != text:
             yield Difference("unused-lease", name, text, mac)
     for mac, nic in by_mac.items():
-        if nic["address"] and leases.get(mac) != nic["address"]:
-            yield Difference("missing-lease", name, nic["address"], mac, _vm_name(db, nic))
+        if nic.address and leases.get(mac) != nic.address:
+            yield Difference("missing-lease", name, nic.address, mac, _vm_name(db, nic))
 
 
-def _vm_name(db: Reader | Tx, nic: Row) -> str:
-    return str(db.all("SELECT name FROM vm WHERE id = ?", (nic["vm"],))[0]["name"])
+def _vm_name(db: Database, nic: Interface) -> str:
+    return str(db.value("SELECT name FROM vm WHERE id = ?", (nic.vm,)))
 
 
-def _belongs_to_vm(db: Reader | Tx, mac: str) -> bool:
-    """An adopted or unmanaged VM keeps its address also while it is off."""
+def _belongs_to_vm(db: Database, mac: str) -> bool:
+    """Return whether a VM has this MAC address. An adopted or unmanaged VM keeps its address while it is off."""
     return bool(
         db.one("SELECT 1 FROM vm_nic WHERE mac = ?1 UNION SELECT 1 FROM vm_foreign WHERE instr(nics, ?1)", (mac,))
     )

@@ -21,9 +21,8 @@ from girginosvm.features.ipam.sync import (
     SeenAddresses,
     SyncAddresses,
 )
-from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import Network, all_networks, interfaces
 from girginosvm.features.other_nodes import ask_node
-from girginosvm.state.sqlite import Row
 
 _MAX_SCANNED: Final = 1024
 _MAX_PER_INTERFACE: Final = 16
@@ -32,16 +31,16 @@ _TIMEOUT_S: Final = 25
 
 
 async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Actor) -> SeenAddresses:
-    """What guest agents and bridges of this host answer, without the addresses that are assigned like that."""
-    rows = [row for row in await context.read(networks.all_networks) if request.network in ("", row["id"])]
-    by_bridge = {row["bridge"]: row for row in rows if row["node"] in ("", context.node)}
+    """Return the addresses that guest agents and bridges of this host report, except those that match a lease."""
+    networks = [network for network in await context.read(all_networks) if request.network in ("", network.id)]
+    by_bridge = {network.bridge: network for network in networks if network.node in ("", context.node)}
     domains, slots = await context.host.domains.observe(), asyncio.Semaphore(_CONCURRENT_QUESTIONS)
     names = {nic.mac: domain.name[:63] for domain in domains for nic in domain.nics}
     seen: set[SeenAddress] = set()
 
-    def add(row: Row, address: str, mac: str) -> None:
-        if text := find_text(row, address):
-            seen.add(SeenAddress(row["id"], text, mac, names.get(mac, "")))
+    def add(network: Network, address: str, mac: str) -> None:
+        if text := find_text(network, address):
+            seen.add(SeenAddress(network.id, text, mac, names.get(mac, "")))
 
     async def ask_guest(domain: ObservedDomain) -> None:
         async with slots:
@@ -51,43 +50,45 @@ async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Act
                     for address in reported.get(nic.mac, ())[:_MAX_PER_INTERFACE]:
                         add(by_bridge[nic.bridge], address, nic.mac)
 
-    async def scan(row: Row) -> None:
-        numbers = range(row["range_start"], row["range_end"] + 1)[:_MAX_SCANNED]
+    async def scan(network: Network) -> None:
+        numbers = range(network.range_start, network.range_end + 1)[:_MAX_SCANNED]
         async with slots:
             answers = await context.host.neighbours.probe(
-                row["bridge"], tuple(str(ipaddress.IPv4Address(n)) for n in numbers)
+                network.bridge, tuple(str(ipaddress.IPv4Address(n)) for n in numbers)
             )
         for address, macs in answers.items():
             for mac in macs:
-                add(row, address, mac)
+                add(network, address, mac)
 
     # One node scans a network that all share. Each scans those that exist only on its host.
-    scanned = [row for row in by_bridge.values() if row["cidr"] and row["kind"] != "vpc" and not row["addresses"]]
+    scanned = [
+        network for network in by_bridge.values() if network.cidr and network.kind != "vpc" and not network.addresses
+    ]
     await asyncio.gather(
         *(ask_guest(domain) for domain in domains if domain.agent_connected),
-        *(scan(row) for row in scanned if request.scans or row["node"] or row["kind"] != "bridge"),
+        *(scan(network) for network in scanned if request.scans or network.node or network.kind != "bridge"),
     )
-    nics = await context.read(lambda reader: networks.interfaces(reader, "true"))
-    assigned = {(text, nic["mac"]) for nic in nics for text in nic["assigned"]}
+    nics = await context.read(lambda reader: interfaces(reader, "true"))
+    assigned = {(text, nic.mac) for nic in nics for text in nic.assigned}
     return SeenAddresses(sorted(item for item in seen if (item.address, item.mac) not in assigned))
 
 
 async def ask_all_hosts(context: NodeContext, command: SyncAddresses, actor: Actor) -> CompareAddresses:
     """Return the command that compares the answers with the database."""
     sql = "SELECT id, name FROM node ORDER BY id <> ?, id IN (SELECT node FROM node_away), id"
-    nodes = await context.read(lambda reader: reader.all(sql, (context.node,)))
+    nodes = await context.read(lambda reader: reader.mapping(sql, (context.node,)))
     seen: dict[tuple[str, str, str], SeenAddress] = {}
     incomplete = []
 
-    async def ask(node: Row) -> None:
-        request = ListSeenAddresses(network=command.network, scans=node is nodes[0])
+    async def ask(node: str) -> None:
+        request = ListSeenAddresses(network=command.network, scans=node == next(iter(nodes)))
         try:
-            if node["id"] == context.node:
+            if node == context.node:
                 answer = await list_seen(context, request, actor)
             else:
-                answer = await ask_node(context, node["id"], request, actor, SeenAddresses, timeout_s=_TIMEOUT_S)
+                answer = await ask_node(context, node, request, actor, SeenAddresses, timeout_s=_TIMEOUT_S)
         except Problem as problem:
-            incomplete.append(f"node {node['name']}: {problem.detail[:200]}")
+            incomplete.append(f"node {nodes[node]}: {problem.detail[:200]}")
             return
         for item in answer.addresses:
             key = item.network, item.address, item.mac

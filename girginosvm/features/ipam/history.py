@@ -1,4 +1,4 @@
-"""Who had an address at a given time."""
+"""Answers the question which VM had an address at a given time, for example after a complaint about abuse."""
 
 import ipaddress
 from typing import Annotated, Final
@@ -65,8 +65,9 @@ class ListLeaseHistory(ListQuery, frozen=True, kw_only=True):
     at: Annotated[str, field("Only at this time, such as 2026-05-18T14:30; UTC without a zone.", max_length=64)] = ""
 
     def fetch(self, reader: Reader) -> LeasePeriods:
-        later = [holders_sql("lease6", "0"), "SELECT * FROM lease_history"] if reader.level > 1 else []
-        leases = " UNION ALL ".join([holders_sql("lease", "0"), *later])
+        leases = " UNION ALL ".join(
+            [holders_sql("lease", "0"), holders_sql("lease6", "0"), "SELECT * FROM lease_history"]
+        )
         sql = f"SELECT *, at_ms AS created_index FROM ({leases}) WHERE true"
         sql += " AND text IN (?, ?)" if self.address else ""
         sql += " AND at_ms <= ? AND (until_ms = 0 OR until_ms > ?)" if self.at else ""
@@ -88,7 +89,8 @@ class ListLeaseHistory(ListQuery, frozen=True, kw_only=True):
         except ValueError as error:
             detail = f"{self.address!r} is not an IP address"
             raise Invalid("query-invalid", detail, errors=(FieldError("/address", detail),)) from error
-        return str(address), str(ipaddress.ip_network((address, 64), strict=False)) if address.version == 6 else ""
+        is_ipv6 = isinstance(address, ipaddress.IPv6Address)
+        return str(address), str(ipaddress.ip_network((address, 64), strict=False)) if is_ipv6 else ""
 
     def _at_ms(self) -> int:
         try:

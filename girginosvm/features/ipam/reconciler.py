@@ -12,9 +12,10 @@ from girginosvm.core.host.network_types import Announcement, RouterAdvertisement
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import Interface, interfaces
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Record
 
 _REPEATS: Final = 3  # a single frame may be lost
 _REPEAT_MS: Final = 1000
@@ -22,10 +23,25 @@ _ADVERTISEMENT_MS: Final = 200_000
 _RUNNING: Final = (
     "vm.node = ? AND vm.generation = (SELECT generation FROM vm_found WHERE vm = vm.id AND state = 'running')"
 )
+_REQUESTS: Final = """
+SELECT a.*, node FROM announcement a JOIN vm ON vm.id = a.vm WHERE done < requested OR requested > ?
+ORDER BY requested, vm"""
+
+
+class _Request(Record, frozen=True, kw_only=True):
+    """A user's request to announce a VM. ``requested`` and ``done`` are log indexes."""
+
+    vm: str
+    node: str
+    requested: int
+    done: int
 
 
 class AnnouncementReconciler:
-    """Its first round announces nothing: after a boot, the database may still have VMs here that run elsewhere."""
+    """Announces each VM that appears in the running state on this node.
+
+    The first round announces nothing: after a boot, the database may still have VMs here that run elsewhere.
+    """
 
     name = "ipam"
     watched_tables = ("vm_found", "announcement")
@@ -43,63 +59,67 @@ class AnnouncementReconciler:
         """Run one round. Returns the seconds until announcements are repeated."""
         active = queue.active()
         nics, requests = await self._context.read(self._load)
-        now_ms, running = self._context.clock.monotonic_ms(), {nic["mac"] for nic in nics}
-        for row in requests:
-            if row["requested"] > self._forgotten:
-                await self._context.host.neighbours.forget(row["addresses"])
-                self._forgotten = row["requested"]
-            if row["node"] == self._context.node and row["done"] < row["requested"] and row["vm"] not in active:
-                queue.submit(row["vm"], partial(self._carry_out, row, [nic for nic in nics if nic["vm"] == row["vm"]]))
+        now_ms, running = self._context.clock.monotonic_ms(), {nic.mac for nic in nics}
+        for request, addresses in requests.items():
+            if request.requested > self._forgotten:
+                await self._context.host.neighbours.forget(addresses)
+                self._forgotten = request.requested
+            if request.node == self._context.node and request.done < request.requested and request.vm not in active:
+                queue.submit(
+                    request.vm, partial(self._carry_out, request, [nic for nic in nics if nic.vm == request.vm])
+                )
         new = set() if self._running is None else running - self._running
         self._running, self._repeats = running, self._repeats | dict.fromkeys(new, _REPEATS)
         if new or (self._repeats and now_ms >= self._next_repeat_ms):
-            due = [nic for nic in nics if nic["mac"] in self._repeats]
+            due = [nic for nic in nics if nic.mac in self._repeats]
             self._repeats = {mac: left - 1 for mac, left in self._repeats.items() if left > 1}
             self._next_repeat_ms = now_ms + _REPEAT_MS
             await self._announce(due)
         await self._advertise(nics, queue, now_ms)
         return _REPEAT_MS / 1000 if self._repeats else None
 
-    def _load(self, reader: Reader) -> tuple[list[Row], list[Row]]:
-        sql = "SELECT a.*, node FROM announcement a JOIN vm ON vm.id = a.vm WHERE done < requested OR requested > ?"
-        requests = reader.all(sql + " ORDER BY requested, vm", (self._forgotten,)) if reader.level > 1 else []
-        for row in requests:
-            own = networks.interfaces(reader, "vm.id = ? AND kind <> 'vpc'", row["vm"])
-            row["addresses"] = tuple(address for nic in own for address in networks.guest_addresses(nic))
-        return networks.interfaces(reader, _RUNNING, self._context.node), requests
+    def _load(self, reader: Reader) -> tuple[list[Interface], dict[_Request, tuple[str, ...]]]:
+        """Return the interfaces of the VMs that run here, and the open requests with the addresses of their VM."""
+        requests = {}
+        for request in reader.load(_Request, _REQUESTS, (self._forgotten,)):
+            own = interfaces(reader, "vm.id = ? AND kind <> 'vpc'", request.vm)
+            requests[request] = tuple(address for nic in own for address in networks.guest_addresses(nic))
+        return interfaces(reader, _RUNNING, self._context.node), requests
 
-    async def _announce(self, nics: list[Row]) -> None:
+    async def _announce(self, nics: list[Interface]) -> None:
         specs = tuple(
-            Announcement(nic["tap"], nic["mac"], nic["bridge"], networks.guest_addresses(nic), nic["kind"] == "routed")
+            Announcement(
+                nic.tap, nic.mac, nic.network.bridge, networks.guest_addresses(nic), nic.network.kind == "routed"
+            )
             for nic in nics
         )
         await self._context.host.neighbours.announce(specs, self._context.settings.uplink)
 
-    async def _carry_out(self, row: Row, nics: list[Row]) -> None:
+    async def _carry_out(self, request: _Request, nics: list[Interface]) -> None:
         problem = "" if nics else "the VM is not running"
         try:
             await self._announce(nics)
-            self._repeats |= {nic["mac"]: _REPEATS - 1 for nic in nics}
+            self._repeats |= {nic.mac: _REPEATS - 1 for nic in nics}
         except HostError as error:
             problem = error.detail[:500]
         node = self._context.node
         await self._context.propose(
-            ReportAnnouncement(vm=row["vm"], node=node, requested=row["requested"], problem=problem)
+            ReportAnnouncement(vm=request.vm, node=node, requested=request.requested, problem=problem)
         )
 
-    async def _advertise(self, nics: list[Row], queue: WorkQueue, now_ms: int) -> None:
-        """On a bridge to a physical network, that is the task of its router."""
+    async def _advertise(self, nics: list[Interface], queue: WorkQueue, now_ms: int) -> None:
+        """Send router advertisements, except on a bridge to a physical network, which has a router of its own."""
         specs = tuple(
             RouterAdvertisement(
-                nic["tap"],
-                nic["mac"],
-                nic["bridge"],
-                nic["address6"] if "/" in nic["address6"] else nic["cidr6"],
-                nic["mtu"],
-                tuple(server for server in msgspec.json.decode(nic["dns"]) if ":" in server),
+                nic.tap,
+                nic.mac,
+                nic.network.bridge,
+                nic.address6 if "/" in nic.address6 else nic.network.cidr6,
+                nic.network.mtu,
+                tuple(server for server in msgspec.json.decode(nic.network.dns) if ":" in server),
             )
             for nic in nics
-            if nic["slaac"] and nic["kind"] != "bridge"
+            if nic.network.slaac and nic.network.kind != "bridge"
         )
         is_due = specs != self._advertisements or now_ms >= self._next_advertisement_ms
         self._advertisements = specs

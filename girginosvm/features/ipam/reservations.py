@@ -1,4 +1,4 @@
-"""Addresses that something else than a VM of the cluster uses, and that are therefore not assigned."""
+"""Lets users list, reserve and release the addresses that something else than a VM of the cluster uses."""
 
 import ipaddress
 from typing import Annotated, Final
@@ -10,14 +10,14 @@ from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.host.networks import parse_address
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.network import service as networks
+from girginosvm.features.network import reservations
 from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.ipv6 import lease_text
+from girginosvm.features.network.records import Network, get_network, interfaces
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.service import get_vm
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 NetworkRef = Annotated[NameOrId, field("Network, by name, bridge or ID.", resource="network")]
@@ -45,8 +45,13 @@ class Reservations(msgspec.Struct, frozen=True):
     applied_index: int
 
 
-def find_text(network: Row, text: str) -> str:
-    """The address as leases of this network spell it; empty if it is none of the network."""
+class _ListedReservation(reservations.ReservedAddress, frozen=True, kw_only=True):
+    id: str
+    name: str  # of the network
+
+
+def find_text(network: Network, text: str) -> str:
+    """Return an address as the leases of this network spell it, or "" if it is not in the network."""
     try:
         address = parse_address(text.removesuffix("/64"))
     except ValueError:
@@ -56,16 +61,15 @@ def find_text(network: Row, text: str) -> str:
     )
 
 
-def reserve(tx: Tx, network: Row, text: str, *, mac: str = "", note: str = "") -> None:
-    """Reserve a free address."""
-    values = (network["id"], text, tx.index, mac, note, tx.log_time_ms)
-    tx.execute("INSERT OR REPLACE INTO reservation VALUES (?, ?, ?, ?, ?, ?)", values)
+def reserve(tx: Tx, network: Network, text: str, *, mac: str = "", note: str = "") -> None:
+    """Reserve a free address, and log that."""
+    reservations.reserve(tx, network.id, text, mac=mac, note=note)
     record_event(tx, "network.reserved", network, text)
 
 
-def record_event(tx: Tx, kind: str, network: Row, text: str) -> None:
+def record_event(tx: Tx, kind: str, network: Network, text: str) -> None:
     """Log what has happened to an address."""
-    tx.event(kind, "network", network["id"], event_text(kind, address=text, name=network["name"]))
+    tx.event(kind, "network", network.id, event_text(kind, address=text, name=network.name))
 
 
 @action(
@@ -79,10 +83,9 @@ class ListReservations(ListQuery, frozen=True, kw_only=True):
     """No new VM gets them. `ipam reserve` and `ipam sync` add them."""
 
     def fetch(self, reader: Reader) -> Reservations:
-        rows, cursor = fetch_page(reader, _SQL, _COLUMNS, self) if reader.level > 1 else ([], "")
+        page, cursor = load_page(_ListedReservation, reader, _SQL, _COLUMNS, self)
         items = [
-            Reservation(row["id"], row["text"], row["name"], row["mac"], row["note"], rfc3339(row["at_ms"]))
-            for row in rows
+            Reservation(item.id, item.address, item.name, item.mac, item.note, rfc3339(item.at_ms)) for item in page
         ]
         return Reservations(items, cursor, reader.applied_index)
 
@@ -106,13 +109,13 @@ class ReserveAddress(Command, frozen=True, kw_only=True):
     note: Annotated[str, field("What uses it.", max_length=200)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        network = networks.get_network(tx, self.network)
+        network = get_network(tx, self.network)
         text = find_text(network, self.address)
         if not text:
-            detail = f"{self.address!r} is not an address of network {network['name']}"
+            detail = f"{self.address!r} is not an address of network {network.name}"
             raise Invalid("address-outside", detail, errors=(FieldError("/address", detail),))
-        for nic in networks.interfaces(tx, "network.id = ? AND ? IN (address, address6)", self.network, text):
-            raise Conflict("address-taken", f"{text} is already assigned to VM {get_vm(tx, nic['vm']).name}")
+        for nic in interfaces(tx, "network.id = ? AND ? IN (address, address6)", self.network, text):
+            raise Conflict("address-taken", f"{text} is already assigned to VM {get_vm(tx, nic.vm).name}")
         reserve(tx, network, text, note=self.note)
         return {"address": text, "state": "reserved"}
 
@@ -134,9 +137,9 @@ class ReleaseAddress(Command, frozen=True, kw_only=True):
     address: Address
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        network = networks.get_network(tx, self.network)
+        network = get_network(tx, self.network)
         text = find_text(network, self.address)
-        if not tx.execute("DELETE FROM reservation WHERE network = ? AND text = ?", (self.network, text)):
-            raise NotFound("reservation-missing", f"{self.address} is not reserved in network {network['name']}")
+        if not reservations.release(tx, network.id, text):
+            raise NotFound("reservation-missing", f"{self.address} is not reserved in network {network.name}")
         record_event(tx, "network.released", network, text)
         return {"address": text, "state": "free"}

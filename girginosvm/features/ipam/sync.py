@@ -1,6 +1,5 @@
 """Commands that bring the assigned addresses in line with what the hosts see. None takes an address from a VM."""
 
-import ipaddress
 from typing import Annotated, Final
 
 import msgspec
@@ -10,8 +9,9 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import field
 from girginosvm.features.ipam.differences import Difference, SeenAddress, find_differences
 from girginosvm.features.ipam.reservations import record_event, reserve
+from girginosvm.features.network import reservations
 from girginosvm.features.network import service as networks
-from girginosvm.state.sqlite import Row
+from girginosvm.features.network.records import Network, all_networks
 from girginosvm.state.tx import Tx
 
 MAX_SEEN: Final = 1200  # in one log entry
@@ -103,14 +103,14 @@ class CompareAddresses(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Comparison:
         differences = [
             msgspec.structs.replace(difference, result=self._correct(tx, network, difference))
-            for network in networks.all_networks(tx)
-            if self.network in ("", network["id"])
+            for network in all_networks(tx)
+            if self.network in ("", network.id)
             for difference in list(find_differences(tx, network, self.seen, is_complete=not self.incomplete))
         ]
         corrected = sum(difference.result != "none" for difference in differences)
         return Comparison(not self.incomplete, len(differences), corrected, self.incomplete, differences)
 
-    def _correct(self, tx: Tx, network: Row, difference: Difference) -> str:
+    def _correct(self, tx: Tx, network: Network, difference: Difference) -> str:
         text, mac = difference.address, difference.mac
         if difference.kind == "unassigned" and not self.dry_run:
             reserve(tx, network, text, mac=mac, note=difference.vm)
@@ -118,14 +118,12 @@ class CompareAddresses(Command, frozen=True, kw_only=True):
         if self.dry_run or not self.repairs or difference.kind in ("conflict", "guest-differs"):
             return "none"
         if difference.kind == "missing-lease":
-            values = (int(ipaddress.IPv4Address(text)), tx.log_time_ms, mac)
-            tx.execute(
-                "INSERT OR REPLACE INTO lease SELECT network, ?, address, mac, vm, n, ? FROM vm_nic WHERE mac = ?",
-                values,
-            )
+            networks.recreate_lease(tx, mac, text)
             record_event(tx, "network.restored", network, text)
             return "restored"
-        table = "lease" if difference.kind == "unused-lease" else "reservation"
-        tx.execute(f"DELETE FROM {table} WHERE network = ? AND text = ? AND mac = ?", (network["id"], text, mac))
+        if difference.kind == "unused-lease":
+            networks.delete_unused_lease(tx, network.id, mac, text)
+        else:
+            reservations.release(tx, network.id, text)
         record_event(tx, "network.released", network, text)
         return "released"

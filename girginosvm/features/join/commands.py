@@ -17,6 +17,7 @@ from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import FirewallPolicy
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.ipv6 import assign_ipv6
+from girginosvm.features.network.records import get_network, interfaces_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
@@ -151,9 +152,7 @@ class ImportVm(Command, frozen=True, kw_only=True):
             if nic.address:
                 networks.import_lease(tx, network, nic.address, vm=self.id, node=self.node, nic=n, mac=nic.mac)
             if nic.address6:
-                assign_ipv6(
-                    tx, networks.get_network(tx, network), vm=self.id, nic=n, mac=nic.mac, requested=nic.address6
-                )
+                assign_ipv6(tx, get_network(tx, network), vm=self.id, nic=n, mac=nic.mac, requested=nic.address6)
         if self.firewall is not None:
             firewalls.store(tx, self.id, self.firewall)
         self._insert_extras(tx)
@@ -219,7 +218,7 @@ def vms_to_import(reader: Reader, node: str, decrypt: Callable[[str], str]) -> t
             "LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
             (row["id"],),
         )
-        ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", row["id"])}
+        ipv6 = {nic.mac: nic.address6 for nic in interfaces_of(reader, row["id"])}
         command = _import_command(row, disks, [nic | {"address6": ipv6.get(nic["mac"], "")} for nic in nics], decrypt)
         options = get_options(reader, row["id"])
         extras = {

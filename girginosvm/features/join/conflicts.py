@@ -12,10 +12,9 @@ import msgspec
 from girginosvm.features.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
 from girginosvm.features.membership.service import abandoned_join, lost_node_named
 from girginosvm.features.network import service as networks
-from girginosvm.features.network.definition import LATER_COLUMNS
-from girginosvm.features.network.overlaps import PlannedNetwork, find_import_conflict
+from girginosvm.features.network.overlaps import find_import_conflict
+from girginosvm.features.network.records import AddressSpace, Network, network_named, network_on_bridge
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -79,28 +78,29 @@ def _find_node_conflicts(db: Reader | Tx, name: str, address: str, lost_id: str,
 
 def _find_network_conflict(db: Reader | Tx, network: ImportedNetwork, inventory: NodeInventory) -> str:
     cluster_name = cluster_network_name(db, network.name, network.kind, network.bridge, network.cidr)
-    row = db.one("SELECT * FROM network WHERE name = ?", (cluster_name,))
-    if row is None:
-        bridge_owner = db.one("SELECT name, cidr FROM network WHERE bridge = ?", (network.bridge,))
+    existing = network_named(db, cluster_name)
+    if existing is None:
+        bridge_owner = network_on_bridge(db, network.bridge)
         if bridge_owner:
-            owner = f"{bridge_owner['name']} ({bridge_owner['cidr'] or 'without addresses'})"
+            owner = f"{bridge_owner.name} ({bridge_owner.cidr or 'without addresses'})"
             return f"network {network.name} uses bridge {network.bridge}, and so does the cluster's network {owner}"
         earlier = inventory.networks[: inventory.networks.index(network)]
-        reason = find_import_conflict(db, _planned(network), tuple(map(_planned, earlier)))
+        reason = find_import_conflict(db, _address_space(network), tuple(map(_address_space, earlier)))
         return f"network {network.name} cannot be taken over: {reason}" if reason else ""
-    in_cluster, on_node = _describe(LATER_COLUMNS | row), _describe(msgspec.structs.asdict(network))
+    in_cluster, on_node = _describe(existing), _describe(network)
     if in_cluster == on_node:
         return ""
     return f"network {network.name} differs: {on_node} on this node, {in_cluster} in the cluster"
 
 
-def _planned(network: ImportedNetwork) -> PlannedNetwork:
-    return msgspec.convert(network, PlannedNetwork, from_attributes=True)
+def _address_space(network: ImportedNetwork) -> AddressSpace:
+    return msgspec.convert(network, AddressSpace, from_attributes=True)
 
 
-def _describe(row: Row) -> str:
-    parts = (row["kind"], row["addresses"] or row["cidr"], row["cidr6"], row["vlan"] and f"in VLAN {row['vlan']}")
-    return f"{' '.join(filter(None, parts))} on {row['bridge']}"
+def _describe(network: Network | ImportedNetwork) -> str:
+    vlan = f"in VLAN {network.vlan}" if network.vlan else ""
+    parts = (network.kind, network.addresses or network.cidr, network.cidr6, vlan)
+    return f"{' '.join(filter(None, parts))} on {network.bridge}"
 
 
 def _find_pool_conflict(db: Reader | Tx, pool: ImportedPool) -> str:

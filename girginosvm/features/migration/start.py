@@ -7,6 +7,7 @@ from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
@@ -56,7 +57,7 @@ def placement_request(
         group=row.anti_affinity,
         required=not row.anti_affinity_soft,
         leaves=row.node,
-        excluded=networks.nodes_without(db, (nic["network"] for nic in networks.interfaces(db, "vm.id = ?", row.id))),
+        excluded=networks.nodes_without(db, (nic.network.id for nic in interfaces_of(db, row.id))),
     )
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = processors.guest_processor(db, row) if live else None

@@ -1,25 +1,25 @@
-"""Commands for networks."""
+"""Commands that create, change and delete networks, and the report of a node that cannot set one up."""
 
-import itertools
 from typing import Annotated, Literal
 
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, InUse
+from girginosvm.core.errors import InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.network import service
-from girginosvm.features.network.definition import LATER_COLUMNS, define_network, invalid, single_addresses
+from girginosvm.features.network import creation, legacy
+from girginosvm.features.network.definition import define_network, invalid, with_single_addresses
 from girginosvm.features.network.overlaps import require_no_overlap
+from girginosvm.features.network.records import Network, find_network, get_network
 from girginosvm.features.node import service as nodes
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _ADDRESS = r"^$|^[0-9]{1,3}(\.[0-9]{1,3}){3}$"
 _ADDRESS_HELP = "an IPv4 address such as 192.0.2.1"
 _DEVICE = r"^[A-Za-z][A-Za-z0-9_.-]{0,14}$"
 _DEVICE_HELP = "letters, digits and _ . -, beginning with a letter, at most 15 characters"
-_MAX_NETWORKS = 65535
 Addresses = tuple[Annotated[str, msgspec.Meta(max_length=45)], ...]
 
 
@@ -111,41 +111,22 @@ class AddNetwork(Command, frozen=True, kw_only=True):
     ] = "auto"
 
     def validate(self) -> None:
-        define_network(self, version=2)
+        define_network(self)
 
     def needs_version(self) -> int:
-        return 2 if self.vlan or define_network(self, version=2)["kind"] in ("routed", "vpc") else 1
+        return 2 if self.vlan or define_network(self).kind in ("routed", "vpc") else 1
 
+    @since(version=2, before=legacy.add_network)
     def apply(self, tx: Tx) -> dict[str, str]:
-        return self.create(tx, tx.version)
+        return self.create(tx)
 
-    def create(self, tx: Tx, version: int) -> dict[str, str]:
-        """Create the network, also as a part of another command."""
-        row = define_network(self, version)
-        existing = tx.one("SELECT * FROM network WHERE name = ? OR bridge = ? ORDER BY id", (self.name, self.bridge))
-        if existing is not None:
-            raise Conflict(
-                "network-exists", f"network {existing['name']} already exists, on bridge {existing['bridge']}"
-            )
-        if version > 1:
-            require_no_overlap(tx, row)
-        if tx.level > 1:
-            row["number"] = _free_number(tx)
-        else:
-            row = {name: value for name, value in row.items() if name not in LATER_COLUMNS}
-        network = tx.new_id()
-        tx.insert("network", id=network, created_index=tx.index, **row)
-        tx.event("network.added", "network", network, event_text("network.added", name=self.name, bridge=self.bridge))
-        return {"network": network} | ({"kind": row["kind"], "firewall": row["firewall"]} if version > 1 else {})
-
-
-def _free_number(tx: Tx) -> int:
-    """Numbers are used again as late as possible: an unreachable node may still have a deleted VPC."""
-    first = tx.index % _MAX_NETWORKS
-    for number in itertools.chain(range(first + 1, _MAX_NETWORKS + 1), range(1, first + 1)):
-        if tx.one("SELECT 1 FROM network WHERE number = ?", (number,)) is None:
-            return number
-    raise Conflict("network-taken", f"the cluster has {_MAX_NETWORKS:,} networks; delete unused ones")
+    def create(self, tx: Tx) -> dict[str, str]:
+        """Create the network as the newest version does. Other commands call this, since their versions differ."""
+        network = define_network(self)
+        creation.require_free_names(tx, network)
+        require_no_overlap(tx, network)
+        columns = msgspec.structs.asdict(network) | {"number": creation.free_number(tx)}
+        return {"network": creation.insert_network(tx, **columns), "kind": network.kind, "firewall": network.firewall}
 
 
 @action(
@@ -168,7 +149,7 @@ class ImportNetworks(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, list[dict[str, str]]]:
         commands = msgspec.json.decode(self.document, type=list[AddNetwork])  # the preflight check has written it
-        return {"items": [{"name": command.name} | command.create(tx, 2) for command in commands]}
+        return {"items": [{"name": command.name} | command.create(tx) for command in commands]}
 
 
 @action(
@@ -192,17 +173,25 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
     all_nodes: Annotated[bool, field("Let all nodes have a network that was made for one.")] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = service.get_network(tx, self.network)
-        changes = {"firewall": self.firewall or row["firewall"], "node": "" if self.all_nodes else row["node"]}
+        network = get_network(tx, self.network)
+        tx.execute(
+            "UPDATE network SET firewall = ?, node = ? WHERE id = ?",
+            (self.firewall or network.firewall, "" if self.all_nodes else network.node, network.id),
+        )
         if self.add_addresses:
-            if not row["addresses"]:
-                raise invalid("/add_addresses", f"network {row['name']} does not consist of single addresses")
-            changes |= single_addresses((*row["addresses"].split(), *self.add_addresses))
-            require_no_overlap(tx, row | changes)
-        assignments = ", ".join(f"{name} = ?" for name in changes)
-        tx.execute(f"UPDATE network SET {assignments} WHERE id = ?", (*changes.values(), self.network))
-        tx.event("network.changed", "network", self.network, event_text("network.changed", name=row["name"]))
+            self._add_addresses(tx, network)
+        tx.event("network.changed", "network", self.network, event_text("network.changed", name=network.name))
         return {"network": self.network}
+
+    def _add_addresses(self, tx: Tx, network: Network) -> None:
+        if not network.addresses:
+            raise invalid("/add_addresses", f"network {network.name} does not consist of single addresses")
+        larger = with_single_addresses(network, (*network.addresses.split(), *self.add_addresses))
+        require_no_overlap(tx, larger, replaces=network.id)
+        tx.execute(
+            "UPDATE network SET cidr = ?, addresses = ?, range_start = ?, range_end = ? WHERE id = ?",
+            (larger.cidr, larger.addresses, larger.range_start, larger.range_end, network.id),
+        )
 
 
 @action(
@@ -219,16 +208,15 @@ class RemoveNetwork(Command, frozen=True, kw_only=True):
     network: Annotated[NameOrId, field("Network, by name, bridge or ID.", resource="network")]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = service.get_network(tx, self.network)
-        used = tx.one("SELECT count(*) AS n FROM vm_nic WHERE network = ?", (self.network,))
-        if used and used["n"]:
+        network = get_network(tx, self.network)
+        if used := tx.value("SELECT count(*) FROM vm_nic WHERE network = ?", (self.network,)):
             raise InUse(
                 "network-in-use",
-                f"cannot delete network {row['name']}: VMs use it (interfaces: {used['n']})",
-                hint=f"girginosvm vm list --filter network={row['name']} shows the VMs",
+                f"cannot delete network {network.name}: VMs use it (interfaces: {used})",
+                hint=f"girginosvm vm list --filter network={network.name} shows the VMs",
             )
         tx.execute("DELETE FROM network WHERE id = ?", (self.network,))
-        tx.event("network.removed", "network", self.network, event_text("network.removed", name=row["name"]))
+        tx.event("network.removed", "network", self.network, event_text("network.removed", name=network.name))
         return {"network": self.network}
 
 
@@ -250,8 +238,8 @@ class ReportNetwork(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        row = tx.one("SELECT name FROM network WHERE id = ?", (self.network,))
-        if row is None:
+        network = find_network(tx, self.network)
+        if network is None:
             return {"network": self.network}
         nodes.reject_stale_report(tx, self.node, f"network {self.network}", self.sequence)
         tx.execute("DELETE FROM network_problem WHERE network = ? AND node = ?", (self.network, self.node))
@@ -260,6 +248,6 @@ class ReportNetwork(Command, frozen=True, kw_only=True):
                 "network_problem", network=self.network, node=self.node, problem=self.problem, at_ms=tx.log_time_ms
             )
             node = nodes.node_name(tx, self.node)
-            text = event_text("network.problem", name=row["name"], node=node, why=self.problem)
+            text = event_text("network.problem", name=network.name, node=node, why=self.problem)
             tx.event("network.problem", "network", self.network, text)
         return {"network": self.network}

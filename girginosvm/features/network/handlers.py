@@ -15,7 +15,7 @@ from girginosvm.features.network.definition import bridge_spec, define_network, 
 from girginosvm.features.network.load_desired import empty_routing
 from girginosvm.features.network.overlaps import find_overlap
 from girginosvm.features.network.plan import find_conflicts
-from girginosvm.features.network.service import all_networks
+from girginosvm.features.network.records import all_networks
 from girginosvm.features.network.vpc import CreateVpc
 
 _MAX_IMPORTED: Final = 200
@@ -23,22 +23,22 @@ _MAX_IMPORTED: Final = 200
 
 async def check_network(context: NodeContext, command: AddNetwork, actor: Actor) -> AddNetwork:
     """Raise Conflict ``network-taken`` if this host cannot have the network. A joining node has it already."""
-    row = define_network(command, version=2)
+    network = define_network(command)
     # An overlap with another network is left to the state machine, whose error names that network.
     is_here = actor.kind != "node" and not context.settings.witness and command.node in ("", context.node)
-    if is_here and not await context.read(lambda reader: find_overlap(reader, row)):
-        bridges, specs = context.host.bridges, tuple(map(bridge_spec, (*await context.read(all_networks), row)))
+    if is_here and not await context.read(lambda reader: find_overlap(reader, network)):
+        bridges, specs = context.host.bridges, tuple(map(bridge_spec, (*await context.read(all_networks), network)))
         reason = find_conflicts(specs, await bridges.observe(), await bridges.uses()).get(command.bridge)
-        if not reason and (network := network_spec(row)):
+        if not reason and (spec := network_spec(network)):
             routing = await context.read(lambda reader: empty_routing(reader, context))
-            reason = await context.host.routing.problem(msgspec.structs.replace(routing, networks=(network,)))
+            reason = await context.host.routing.problem(msgspec.structs.replace(routing, networks=(spec,)))
         if reason:
             raise Conflict("network-taken", f"{reason} (on node {context.node_name})")
-    return command if row["addresses"] else msgspec.structs.replace(command, cidr=row["cidr"])
+    return command if network.addresses else msgspec.structs.replace(command, cidr=network.cidr)
 
 
 async def check_vpc(context: NodeContext, command: CreateVpc, actor: Actor) -> CreateVpc:
-    """The same for a VPC."""
+    """Raise Conflict ``network-taken`` if this host cannot have the network of the VPC."""
     await check_network(context, command.as_network(), actor)
     return command
 
@@ -46,18 +46,15 @@ async def check_vpc(context: NodeContext, command: CreateVpc, actor: Actor) -> C
 async def read_networks(context: NodeContext, command: ImportNetworks, actor: Actor) -> ImportNetworks:
     """Replace the user's file by checked commands, in JSON."""
     bridges = () if context.settings.witness else await context.host.bridges.observe()
-    nodes = await context.read(lambda reader: reader.all("SELECT id, name FROM node ORDER BY id"))
-    host_bridges, node_ids = (
-        {bridge.name for bridge in bridges if not bridge.managed},
-        {row["name"]: row["id"] for row in nodes},
-    )
+    node_ids = await context.read(lambda reader: reader.mapping("SELECT name, id FROM node ORDER BY id"))
+    host_bridges = {bridge.name for bridge in bridges if not bridge.managed}
     commands = await asyncio.to_thread(parse_networks, command.document, host_bridges, node_ids)
     checked = [await check_network(context, network, actor) for network in commands]
     return ImportNetworks(document=msgspec.json.encode(checked).decode())
 
 
 def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) -> list[AddNetwork]:
-    """The networks of a file. Raises Invalid with the number of the entry."""
+    """Return the networks of a file. Raises Invalid with the number of the entry."""
     from girginosvm.core.parsing.documents import describe_error, parse_document  # YAML is slow to import
 
     commands, place = [], "the file"

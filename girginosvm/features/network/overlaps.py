@@ -6,76 +6,70 @@ import ipaddress
 import itertools
 from typing import Final
 
-import msgspec
-
 from girginosvm.core.errors import Conflict
 from girginosvm.core.host.networks import parse_network, reserved_reason
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
-from girginosvm.features.network.definition import LATER_COLUMNS, is_public, prefixes
-from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
-from girginosvm.state.tx import Tx
+from girginosvm.features.network import legacy
+from girginosvm.features.network.definition import is_public, prefixes
+from girginosvm.features.network.records import AddressSpace, all_networks
+from girginosvm.state.records import Database, Record
+from girginosvm.state.versions import since
 
 _ROUTED_KINDS: Final = ("nat", "routed")
 
 
-class PlannedNetwork(msgspec.Struct, frozen=True):
-    """A network that does not exist yet."""
-
-    name: str
-    kind: str
-    cidr: str
-    vlan: int = 0
-    cidr6: str = ""
-    addresses: str = ""
-
-
-def require_no_overlap(db: Reader | Tx, row: Row) -> None:
-    """Raise Conflict ``network-taken``."""
-    if reason := find_overlap(db, row):
+def require_no_overlap(db: Database, network: AddressSpace, *, replaces: str = "") -> None:
+    """Raise Conflict ``network-taken`` if ``find_overlap`` finds a reason."""
+    if reason := find_overlap(db, network, replaces=replaces):
         raise Conflict("network-taken", reason, hint="girginosvm net list shows all networks")
 
 
-def find_overlap(db: Reader | Tx, row: Row, others: tuple[Row, ...] = ()) -> str:
-    """Why a network cannot be in this cluster; empty when it can. ``others`` are created together with it.
+def find_overlap(
+    db: Database, network: AddressSpace, others: tuple[AddressSpace, ...] = (), *, replaces: str = ""
+) -> str:
+    """Return why a network cannot be in this cluster, or "" if it can.
+
+    ``others`` are created together with it, and ``replaces`` is its ID if it exists already.
 
     Addresses that nodes route to a bridge must not belong to anything else that they have to reach. Bridged networks
     may overlap each other, except for the public addresses of a VLAN. VPCs may overlap everything.
     """
-    if row["kind"] == "vpc":
+    if network.kind == "vpc":
         return ""
-    own = [ipaddress.ip_network(text) for text in prefixes(row)]
-    rows = db.all(
-        "SELECT * FROM network WHERE kind <> 'vpc' AND id <> ? ORDER BY created_index, id", (row.get("id", ""),)
-    )
-    for other in (LATER_COLUMNS | other for other in (*rows, *others) if other["kind"] != "vpc"):
-        if row["vlan"] and row["vlan"] == other["vlan"]:
-            return f"network {other['name']} has VLAN {row['vlan']}"
-        is_routed = row["kind"] in _ROUTED_KINDS or other["kind"] in _ROUTED_KINDS
+    own = [ipaddress.ip_network(text) for text in prefixes(network)]
+    existing = [other for other in all_networks(db) if other.id != replaces]
+    for other in (other for other in (*existing, *others) if other.kind != "vpc"):
+        if network.vlan and network.vlan == other.vlan:
+            return f"network {other.name} has VLAN {network.vlan}"
+        is_routed = network.kind in _ROUTED_KINDS or other.kind in _ROUTED_KINDS
         for net, taken in itertools.product(own, map(ipaddress.ip_network, prefixes(other))):
-            if net.overlaps(taken) and (is_routed or ((row["vlan"] or other["vlan"]) and is_public(str(net)))):
-                return f"{net} overlaps {taken} of network {other['name']}"
+            if net.overlaps(taken) and (is_routed or ((network.vlan or other.vlan) and is_public(str(net)))):
+                return f"{net} overlaps {taken} of network {other.name}"
     for (address, name), net in itertools.product(node_addresses(db).items(), own):
-        if row["kind"] in _ROUTED_KINDS and ipaddress.IPv4Address(address) in net:
+        if network.kind in _ROUTED_KINDS and ipaddress.IPv4Address(address) in net:
             return f"{net} includes {ipaddress.IPv4Address(address)}, the address of node {name}"
     return ""
 
 
-def find_import_conflict(db: Reader | Tx, network: PlannedNetwork, others: tuple[PlannedNetwork, ...]) -> str:
-    """Why a network cannot be imported with its node; empty when it can."""
-    if db.level < 2:
-        return ""
-    row, *other_rows = (LATER_COLUMNS | msgspec.structs.asdict(planned) for planned in (network, *others))
+@since(level=2, before=legacy.find_import_conflict)
+def find_import_conflict(db: Database, network: AddressSpace, others: tuple[AddressSpace, ...]) -> str:
+    """Return why a network cannot come along with a joining node, or "" if it can."""
     reason = reserved_reason(parse_network(network.cidr)) if network.cidr else ""
-    return reason or find_overlap(db, row, tuple(other_rows))
+    return reason or find_overlap(db, network, others)
 
 
-def node_addresses(db: Reader | Tx) -> dict[int, str]:
-    """The IPv4 addresses that nodes use between each other, with the nodes' names."""
+class _MemberAddresses(Record, frozen=True, kw_only=True):
+    name: str
+    address: str
+    api: str
+
+
+def node_addresses(db: Database) -> dict[int, str]:
+    """Return the IPv4 addresses that nodes use between each other, with the names of the nodes."""
     names = {}
-    for row in db.all("SELECT name, address, api FROM member ORDER BY name, id"):
-        for host_port in filter(is_host_port, (row["address"], row["api"])):
+    for member in db.load(_MemberAddresses, "SELECT name, address, api FROM member ORDER BY name, id"):
+        for host_port in filter(is_host_port, (member.address, member.api)):
             address = ipaddress.ip_address(parse_host_port(host_port)[0])
-            if address.version == 4:
-                names[int(address)] = str(row["name"])
+            if isinstance(address, ipaddress.IPv4Address):
+                names[int(address)] = member.name
     return names

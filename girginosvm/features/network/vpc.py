@@ -39,14 +39,14 @@ class CreateVpc(Command, frozen=True, kw_only=True):
     mtu: Annotated[int, field("MTU in bytes; at least 50 less than between the nodes.", ge=576, le=9166)] = 1450
 
     def as_network(self, bridge: str = "vpc-new") -> AddNetwork:
-        """The command for its network. Raises Invalid."""
+        """Return the command that creates the network of this VPC. Raises Invalid."""
         fields = {name: getattr(self, name) for name in ("name", "cidr", "project", "cidr6", "dns", "mtu")}
         command = AddNetwork(kind="vpc", bridge=bridge, **fields)
         command.validate()
         return command if self.isolated else msgspec.structs.replace(command, gateway=str(parse_network(self.cidr)[1]))
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        return self.as_network(f"vpc-{tx.new_id()[-11:]}").create(tx, 2)
+        return self.as_network(f"vpc-{tx.new_id()[-11:]}").create(tx)
 
 
 @action("GET /v1/vpcs", cli="vpc list", permission="network.read", summary="List VPCs", response=Networks)
@@ -77,5 +77,5 @@ class RemoveVpc(Command, frozen=True, kw_only=True):
 
 def find_id(reader: Reader, text: str) -> str | None:
     """Find a VPC by id or name."""
-    row = reader.one("SELECT id FROM network WHERE kind = 'vpc' AND ? IN (id, name) ORDER BY id", (text,))
-    return row["id"] if row else None
+    vpc: str | None = reader.value("SELECT id FROM network WHERE kind = 'vpc' AND ? IN (id, name) ORDER BY id", (text,))
+    return vpc

@@ -9,7 +9,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.image import service as images
-from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import shown_text
 from girginosvm.features.operation.queries import to_response as operation_to_response
@@ -357,7 +357,7 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
         "FROM vm_nic LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
         (vm,),
     )
-    ipv6 = {nic["mac"]: nic["address6"] for nic in networks.interfaces(reader, "vm.id = ?", vm)}
+    ipv6 = {nic.mac: nic.address6 for nic in interfaces_of(reader, vm)}
     return [
         Nic(
             row.n,

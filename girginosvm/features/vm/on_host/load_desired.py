@@ -14,9 +14,9 @@ from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
-from girginosvm.features.network import service as networks
 from girginosvm.features.network.definition import guest_gateway
 from girginosvm.features.network.ipv6 import guest_address
+from girginosvm.features.network.records import Interface, interfaces
 from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica.service import is_device
@@ -98,7 +98,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
             (context.node, value),
         )
     )
-    nics = _group_by_vm(sorted(networks.interfaces(reader, condition, value), key=lambda nic: nic["n"]))
+    nics = _interfaces_by_vm(interfaces(reader, condition, value))
     revisions = firewalls.revisions(reader, condition, value)
     image_directory = str(context.image_path(""))
     unmeasured = _disks_by_vm(
@@ -164,6 +164,11 @@ def _group_by_vm(rows: list[dict[str, Any]]) -> dict[str, list[dict[str, Any]]]:
     return groups
 
 
+def _interfaces_by_vm(nics: list[Interface]) -> dict[str, list[Interface]]:
+    in_order = sorted(nics, key=lambda nic: (nic.vm, nic.n))
+    return {vm: list(group) for vm, group in groupby(in_order, key=lambda nic: nic.vm)}
+
+
 def _disks_by_vm(disks: list[_D]) -> dict[str, list[_D]]:
     return {vm: list(group) for vm, group in groupby(disks, key=lambda disk: disk.vm)}
 
@@ -171,7 +176,7 @@ def _disks_by_vm(disks: list[_D]) -> dict[str, list[_D]]:
 def _desired_vm(
     row: _VmWithReport,
     disks: list[_DiskWithImage],
-    nics: list[dict[str, Any]],
+    nics: list[Interface],
     context: NodeContext,
     image_directory: str,
 ) -> DesiredVm:
@@ -236,23 +241,24 @@ def _prefix(cidr: str) -> int:
     return ipaddress.IPv4Network(cidr).prefixlen if cidr else 0
 
 
-def _nic(row: dict[str, Any]) -> DesiredNic:
-    is_routed = row["kind"] == "routed"
-    prefix6 = (row["address6"] if is_routed else row["cidr6"]).partition("/")[2] or "128"
+def _nic(nic: Interface) -> DesiredNic:
+    network = nic.network
+    is_routed = network.kind == "routed"
+    prefix6 = (nic.address6 if is_routed else network.cidr6).partition("/")[2] or "128"
     return DesiredNic(
-        mac=row["mac"],
-        tap=row["tap"],
-        bridge=row["bridge"],
-        mtu=row["mtu"],
-        address=row["address"],
-        prefix=32 if is_routed and not row["gateway"] else _prefix(row["cidr"]),
-        gateway=guest_gateway(row),
-        assigned6=row["address6"],
-        address6=f"{guest_address(row['address6'])}/{prefix6}" if row["address6"] else "",
-        gateway6=row["gateway6"],
-        slaac=bool(row["slaac"]),
-        number=row["n"],
-        dns=tuple(msgspec.json.decode(row["dns"])),
+        mac=nic.mac,
+        tap=nic.tap,
+        bridge=network.bridge,
+        mtu=network.mtu,
+        address=nic.address,
+        prefix=32 if is_routed and not network.gateway else _prefix(network.cidr),
+        gateway=guest_gateway(network),
+        assigned6=nic.address6,
+        address6=f"{guest_address(nic.address6)}/{prefix6}" if nic.address6 else "",
+        gateway6=network.gateway6,
+        slaac=network.slaac,
+        number=nic.n,
+        dns=tuple(msgspec.json.decode(network.dns)),
     )
 
 

@@ -63,7 +63,7 @@ def test_fields_that_do_not_match_are_refused(fields, reason):
     [("49.12.158.176/29", 0, "open"), ("49.12.158.176/29", 7, "locked"), ("10.0.0.0/24", 7, "open")],
 )
 def test_only_new_kinds_of_public_networks_are_locked(cidr, vlan, preset):
-    assert define_network(AddNetwork(name="pub", bridge="br0", cidr=cidr, vlan=vlan), 2)["firewall"] == preset
+    assert define_network(AddNetwork(name="pub", bridge="br0", cidr=cidr, vlan=vlan)).firewall == preset
 
 
 def test_vm_is_placed_only_where_its_network_works_also_after_a_heartbeat(engine):

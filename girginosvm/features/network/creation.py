@@ -1,0 +1,42 @@
+"""Stores a new network. All versions of the commands that create one share these steps."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any, Final
+
+from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.messages import event_text
+from girginosvm.features.network.records import Network, NetworkDefinition
+from girginosvm.state.tx import Tx
+
+_MAX_NETWORKS: Final = 65535
+
+
+def require_free_names(tx: Tx, definition: NetworkDefinition) -> None:
+    """Raise Conflict ``network-exists`` if another network has the name or the bridge."""
+    existing = tx.load_one(
+        Network, "SELECT * FROM network WHERE name = ? OR bridge = ? ORDER BY id", (definition.name, definition.bridge)
+    )
+    if existing is not None:
+        raise Conflict("network-exists", f"network {existing.name} already exists, on bridge {existing.bridge}")
+
+
+def free_number(tx: Tx) -> int:
+    """Choose the number of a new network.
+
+    Numbers are used again as late as possible, because an unreachable node may still have a deleted VPC.
+    """
+    first = tx.index % _MAX_NETWORKS
+    for number in itertools.chain(range(first + 1, _MAX_NETWORKS + 1), range(1, first + 1)):
+        if tx.one("SELECT 1 FROM network WHERE number = ?", (number,)) is None:
+            return number
+    raise Conflict("network-taken", f"the cluster has {_MAX_NETWORKS:,} networks; delete unused ones")
+
+
+def insert_network(tx: Tx, *, name: str, bridge: str, **columns: Any) -> str:
+    """Insert the row of a network, log that, and return its ID."""
+    network = tx.new_id()
+    tx.insert("network", id=network, created_index=tx.index, name=name, bridge=bridge, **columns)
+    tx.event("network.added", "network", network, event_text("network.added", name=name, bridge=bridge))
+    return network

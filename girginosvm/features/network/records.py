@@ -1,0 +1,106 @@
+"""Networks and the interfaces in them as records, and the functions that load them."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from girginosvm.core.errors import NotFound
+from girginosvm.state.records import Database, Record, to_record
+
+
+class AddressSpace(Record, frozen=True, kw_only=True):
+    """The part of a network that can collide with another one. ``cidr`` is empty if it assigns no IPv4 addresses."""
+
+    name: str
+    kind: str
+    cidr: str
+    addresses: str = ""  # single IPv4 addresses, separated by spaces; ``cidr`` then holds only the first
+    cidr6: str = ""
+    vlan: int = 0
+
+
+class NetworkDefinition(AddressSpace, frozen=True, kw_only=True):
+    """All that a user has chosen for a network. Feature level 1 does not have the columns with a default."""
+
+    kind: Literal["bridge", "nat", "routed", "vpc"]
+    bridge: str
+    gateway: str
+    range_start: int
+    range_end: int
+    dns: str  # a list in JSON
+    mtu: int
+    gateway6: str = ""
+    slaac: bool = False
+    node: str = ""  # the only node that has it, if any
+    project: str = ""  # the only project that may use it, if any
+    firewall: str = "open"  # the preset of new VMs
+    number: int = 0  # names the network in the kernel; it is chosen when the network is stored
+
+
+class Network(NetworkDefinition, frozen=True, kw_only=True):
+    """A network of the cluster."""
+
+    id: str
+
+
+class Interface(Record, frozen=True, kw_only=True):
+    """An interface of a VM in a network of the cluster. ``address6`` is an address, or a whole /64."""
+
+    vm: str
+    vm_node: str
+    n: int
+    mac: str
+    tap: str
+    address: str
+    address6: str
+    network: Network
+
+    @property
+    def assigned(self) -> tuple[str, ...]:
+        """Its IPv4 and its IPv6 lease, as far as it has them."""
+        return tuple(filter(None, (self.address, self.address6)))
+
+
+def find_network(db: Database, network: str) -> Network | None:
+    """Return the network with this ID, or None."""
+    return db.load_one(Network, "SELECT * FROM network WHERE id = ?", (network,))
+
+
+def get_network(db: Database, network: str) -> Network:
+    """Return the network with this ID. Raises NotFound ``network-missing``."""
+    found = find_network(db, network)
+    if found is None:
+        raise NotFound("network-missing", f"there is no network {network}")
+    return found
+
+
+def network_named(db: Database, name: str) -> Network | None:
+    """Return the network with this name, or None."""
+    return db.load_one(Network, "SELECT * FROM network WHERE name = ?", (name,))
+
+
+def network_on_bridge(db: Database, bridge: str) -> Network | None:
+    """Return the network that uses this bridge, or None."""
+    return db.load_one(Network, "SELECT * FROM network WHERE bridge = ?", (bridge,))
+
+
+def all_networks(db: Database) -> list[Network]:
+    """Return all networks, the oldest first: if two of them conflict on a host, the older one is created."""
+    return db.load(Network, "SELECT * FROM network ORDER BY created_index, id")
+
+
+def interfaces(db: Database, condition: str, *params: str) -> list[Interface]:
+    """Return the interfaces that meet an SQL condition on ``vm``, ``vm_nic`` and ``network``, in order of tap."""
+    rows = db.all(
+        "SELECT network.*, vm_nic.vm, vm.node AS vm_node, n, mac, tap, address, "
+        "ifnull((SELECT text FROM lease6 WHERE lease6.mac = vm_nic.mac), '') AS address6 "
+        "FROM vm JOIN vm_nic ON vm_nic.vm = vm.id JOIN network ON network.id = vm_nic.network "
+        f"WHERE {condition} ORDER BY tap, mac",
+        params,
+    )
+    return [to_record(Interface, row | {"network": row}) for row in rows]
+
+
+def interfaces_of(db: Database, vm: str) -> list[Interface]:
+    """Return those interfaces of a VM that are in a network of the cluster, in order of tap."""
+    return interfaces(db, "vm.id = ?", vm)

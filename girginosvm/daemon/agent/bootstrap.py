@@ -20,7 +20,7 @@ from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.api import settings_token
 from girginosvm.daemon.api.authentication import AuthService
 from girginosvm.daemon.cluster.service import MembershipService
-from girginosvm.features.auth.service import Account, find_account
+from girginosvm.features.auth.records import Account, find_account
 from girginosvm.features.cluster.commands import InitCluster, StoreKeyFingerprint
 from girginosvm.features.context import ReadFn
 from girginosvm.hypervisor.drivers import Host

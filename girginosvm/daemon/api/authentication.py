@@ -26,11 +26,11 @@ from girginosvm.features.auth import (
     responses,
     service,
     sessions,
-    sign_in_attempts,
     token_commands,
     token_ownership,
     tokens,
 )
+from girginosvm.features.auth.records import Account, find_account, find_account_by_id
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.context import ReadFn
 from girginosvm.features.timestamps import rfc3339
@@ -172,7 +172,7 @@ class AuthService:
             raise _sign_in_failed()
         # A locked caller is rejected without a log entry. For the others, the entry decides.
         await self._query_database(
-            lambda reader: sign_in_attempts.check(reader, email, caller.address, self._now_ms(reader))
+            lambda reader: service.check_sign_in(reader, email, caller.address, self._now_ms(reader))
         )
         no_quorum: NoQuorum | None = None
         try:
@@ -184,7 +184,7 @@ class AuthService:
         except NoQuorum as problem:
             no_quorum = problem
             self._read_only_sessions.record_attempt(caller.address)
-        account: service.Account | None = await self._query_database(lambda reader: service.find_account(reader, email))
+        account: Account | None = await self._query_database(lambda reader: find_account(reader, email))
         password_matches = await self._password_verifier.verify(account, request.password)
         if account is None or not password_matches or account.disabled:
             # Do not log the e-mail address of an unknown account: the user may have typed the password there.
@@ -201,13 +201,13 @@ class AuthService:
         session = self._read_only_sessions.find(token_hash)
         if session is None:
             return None
-        account: service.Account | None = await self._query_database(
-            lambda reader: service.find_account_by_id(reader, session.owner.id)
+        account: Account | None = await self._query_database(
+            lambda reader: find_account_by_id(reader, session.owner.id)
         )
         is_valid = account and not account.disabled and account.password_hash == session.password_hash
         return session.owner if is_valid else None
 
-    def _open_read_only_session(self, account: service.Account, address: str) -> Result:
+    def _open_read_only_session(self, account: Account, address: str) -> Result:
         token = self._new_secret("gvm-", _SESSION_TOKEN_BYTES)
         owner = tokens.TokenOwner(
             "session", account.id, account.email, Role.VIEWER, must_change=False, expires_at_ms=None
@@ -223,7 +223,7 @@ class AuthService:
         )
         return Result(value=value)
 
-    async def _open_session(self, account: service.Account, address: str, *, must_change_password: bool) -> Result:
+    async def _open_session(self, account: Account, address: str, *, must_change_password: bool) -> Result:
         token = self._new_secret("gvm-", _SESSION_TOKEN_BYTES)
         command = sessions.OpenSession(
             user=account.id, token_hash=digest(token), address=address, checked=digest(account.password_hash)
@@ -266,7 +266,7 @@ class AuthService:
                 responses.OwnSession(
                     id=session.id,
                     address=session.address,
-                    began_at=format_time(session.created_ms),
+                    began_at=format_time(session.created_at_ms),
                     expires_at=format_time(session.expires_at_ms),
                     here=session.token_hash == current_hash,
                 )
@@ -293,9 +293,7 @@ class AuthService:
 
     async def _change_password(self, request: sessions.ChangePassword, actor: Actor) -> Result:
         user = _require_session(actor)
-        account: service.Account | None = await self._query_database(
-            lambda reader: service.find_account_by_id(reader, user.id)
-        )
+        account: Account | None = await self._query_database(lambda reader: find_account_by_id(reader, user.id))
         await self._propose(
             sessions.RecordSignInAttempt(email=user.name, address=user.address), _node_actor(user.address)
         )

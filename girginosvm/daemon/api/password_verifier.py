@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 from girginosvm.core.access import Actor
 from girginosvm.core.clock import RandomSource
 from girginosvm.daemon.secrets import HashingLimiter
-from girginosvm.features.auth import commands, passwords, service
+from girginosvm.features.auth import commands, passwords
+from girginosvm.features.auth.records import Account, find_account_by_id
 from girginosvm.features.context import ReadFn
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ class PasswordVerifier:
         self._dummy_hash = _dummy_hash(self._hasher, random_source)
         self._hashing_limiter = hashing_limiter
 
-    async def verify(self, account: service.Account | None, password: str) -> bool:
+    async def verify(self, account: Account | None, password: str) -> bool:
         """Return whether the account exists and has this password. Raises Unavailable if too many checks are
         waiting."""
         stored_hash = account.password_hash if account else self._dummy_hash
@@ -60,9 +61,7 @@ def check_new_password(
     """Return the preflight check of ``SetPassword``: the password must not be the account's own e-mail address."""
 
     async def check(command: commands.SetPassword, actor: Actor) -> commands.SetPassword:
-        account: service.Account | None = await query_database(
-            lambda reader: service.find_account_by_id(reader, command.user)
-        )
+        account: Account | None = await query_database(lambda reader: find_account_by_id(reader, command.user))
         passwords.check(command.password, account.email if account else "")
         return command
 

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
+from girginosvm.core.access import Role
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.auth import passwords, service, sign_in_attempts, token_ownership
+from girginosvm.features.auth import legacy, passwords, service, sign_in_attempts, token_ownership
+from girginosvm.features.auth.records import (
+    Account,
+    find_account_by_id,
+)
 from girginosvm.features.auth.responses import Disabled, UserResult
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 Email = Annotated[
     str,
@@ -52,7 +58,7 @@ class CreateUser(Command, frozen=True, kw_only=True):
         passwords.check(self.password, self.email)
 
     def apply(self, tx: Tx) -> UserResult:
-        email = service.normalize_email(tx, self.email) if tx.version > 1 else self.email.lower()
+        email = self._stored_email(tx)
         if tx.one("SELECT 1 FROM user WHERE email = ?", (email,)):
             raise Conflict("user-exists", f"cannot create user {email}: a user with this e-mail address exists")
         user = tx.new_id()
@@ -67,10 +73,18 @@ class CreateUser(Command, frozen=True, kw_only=True):
             disabled=0,
             created_at_ms=tx.log_time_ms,
         )
-        if tx.version > 1:  # attempts from before the account existed do not count
-            sign_in_attempts.clear_attempts(tx, email)
+        self._forget_earlier_attempts(tx, email)
         tx.event("user.created", "user", user, event_text("user.created", email=email, role=self.role))
         return UserResult(user)
+
+    @since(version=2, before=legacy.new_user_email)
+    def _stored_email(self, tx: Tx) -> str:
+        return service.normalize_email(tx, self.email)
+
+    @since(version=2)
+    def _forget_earlier_attempts(self, tx: Tx, email: str) -> None:
+        """Forget the attempts to sign in from before the account existed."""
+        sign_in_attempts.clear_attempts(tx, email)
 
 
 @action(
@@ -118,17 +132,21 @@ class SetPassword(Command, frozen=True, kw_only=True):
         passwords.check(self.password, self.user if "@" in self.user else "")
 
     def apply(self, tx: Tx) -> UserResult:
-        row = _get_user(tx, self.user)
+        account = _get_user(tx, self.user)
         tx.execute(
             "UPDATE user SET password_hash = ?, must_change = ? WHERE id = ?",
             (self.password, int(self.must_change), self.user),
         )
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
-        if tx.version > 1:
-            sign_in_attempts.clear_attempts(tx, row["email"])
-            sign_in_attempts.forget_sources(tx, self.user)
-        tx.event("user.password-set", "user", self.user, event_text("user.password-set", email=row["email"]))
+        self._forget_sign_ins(tx, account)
+        tx.event("user.password-set", "user", self.user, event_text("user.password-set", email=account.email))
         return UserResult(self.user)
+
+    @since(version=2)
+    def _forget_sign_ins(self, tx: Tx, account: Account) -> None:
+        """Forget the failed attempts and the known sources, since both concern the old password."""
+        sign_in_attempts.clear_attempts(tx, account.email)
+        sign_in_attempts.forget_sources(tx, account.id)
 
 
 @action(
@@ -148,18 +166,22 @@ class DisableUser(Command, frozen=True, kw_only=True):
     keep_tokens: Annotated[bool, field("Do not revoke the tokens that this user created.", since=2)] = False
 
     def apply(self, tx: Tx) -> Disabled:
-        row = _get_user(tx, self.user)
+        account = _get_user(tx, self.user)
         other = tx.one("SELECT 1 FROM user WHERE role = 'admin' AND disabled = 0 AND id <> ? LIMIT 1", (self.user,))
-        if row["role"] == "admin" and other is None:
+        if account.role is Role.ADMIN and other is None:
             raise SafetyCheckFailed(
-                "last-administrator", f"cannot lock {row['email']}: this is the last active administrator"
+                "last-administrator", f"cannot lock {account.email}: this is the last active administrator"
             )
         tx.execute("UPDATE user SET disabled = 1 WHERE id = ?", (self.user,))
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
-        tx.event("user.disabled", "user", self.user, event_text("user.disabled", email=row["email"]))
-        if tx.version == 1 or self.keep_tokens:
-            return Disabled(self.user)
-        return Disabled(self.user, token_ownership.revoke_tokens_of(tx, row["email"]))
+        tx.event("user.disabled", "user", self.user, event_text("user.disabled", email=account.email))
+        return self._revoke_tokens(tx, account)
+
+    @since(version=2, before=legacy.keep_tokens)
+    def _revoke_tokens(self, tx: Tx, account: Account) -> Disabled:
+        if self.keep_tokens:
+            return Disabled(account.id)
+        return Disabled(account.id, token_ownership.revoke_tokens_of(tx, account.email))
 
 
 @action(
@@ -177,12 +199,10 @@ class EnableUser(Command, frozen=True, kw_only=True):
     user: UserRef
 
     def apply(self, tx: Tx) -> UserResult:
-        row = _get_user(tx, self.user)
-        if tx.version > 1:
-            token_ownership.check_not_own_account(tx, row["email"])
-            sign_in_attempts.clear_attempts(tx, row["email"])
+        account = _get_user(tx, self.user)
+        service.allow_sign_in_again(tx, account.email)
         tx.execute("UPDATE user SET disabled = 0 WHERE id = ?", (self.user,))
-        tx.event("user.enabled", "user", self.user, event_text("user.enabled", email=row["email"]))
+        tx.event("user.enabled", "user", self.user, event_text("user.enabled", email=account.email))
         return UserResult(self.user)
 
 
@@ -203,14 +223,14 @@ class UnlockUser(Command, frozen=True, kw_only=True):
     user: UserRef
 
     def apply(self, tx: Tx) -> UserResult:
-        row = _get_user(tx, self.user)
-        sign_in_attempts.clear_attempts(tx, row["email"])
-        tx.event("user.unlocked", "user", self.user, event_text("user.unlocked", email=row["email"]))
+        account = _get_user(tx, self.user)
+        sign_in_attempts.clear_attempts(tx, account.email)
+        tx.event("user.unlocked", "user", self.user, event_text("user.unlocked", email=account.email))
         return UserResult(self.user)
 
 
-def _get_user(tx: Tx, user: str) -> dict[str, Any]:
-    row = tx.one("SELECT * FROM user WHERE id = ?", (user,))
-    if row is None:
+def _get_user(tx: Tx, user: str) -> Account:
+    account = find_account_by_id(tx, user)
+    if account is None:
         raise NotFound("user-missing", f"user {user} does not exist")
-    return row
+    return account

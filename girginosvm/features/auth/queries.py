@@ -2,23 +2,49 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from girginosvm.core.action import ListQuery, action
 from girginosvm.features.auth import responses, service
+from girginosvm.features.auth.records import (
+    Token,
+    find_account,
+    find_account_by_id,
+    find_token,
+    find_token_by_name,
+)
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 
 _USERS: Final = (
     "SELECT id, created_index, email, role, must_change, disabled, created_at_ms, (SELECT count(*) FROM session "
     "WHERE session.user = user.id AND expires_at_ms > {now:d}) AS sessions FROM user"
 )
 _TOKENS: Final = (
-    "SELECT id, created_index, name, role, created_by, created_at_ms, expires_at_ms, CASE "
+    "SELECT id, created_index, name, role, created_by, created_at_ms, expires_at_ms, revoked_at_ms, CASE "
     "WHEN revoked_at_ms IS NOT NULL THEN 'revoked' WHEN expires_at_ms <= {now:d} THEN 'expired' ELSE 'active' END "
     "AS state FROM token"
 )
+
+
+class _ListedUser(Record, frozen=True, kw_only=True):
+    """A row of ``_USERS``."""
+
+    id: str
+    email: str
+    role: str
+    must_change: bool
+    disabled: bool
+    created_at_ms: int
+    sessions: int
+
+
+class _ListedToken(Token, frozen=True, kw_only=True):
+    """A row of ``_TOKENS``."""
+
+    state: str
 
 
 @action("GET /v1/users", cli="user list", permission="user.read", summary="List users", response=responses.Users)
@@ -27,8 +53,8 @@ class ListUsers(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> responses.Users:
         columns = {name: name for name in ("id", "email", "role", "disabled", "sessions")}
-        rows, next_cursor = fetch_page(
-            reader, _USERS.format(now=reader.log_time_ms), {**columns, "created_at": "created_at_ms"}, self
+        rows, next_cursor = load_page(
+            _ListedUser, reader, _USERS.format(now=reader.log_time_ms), {**columns, "created_at": "created_at_ms"}, self
         )
         return responses.Users([_to_user(row) for row in rows], next_cursor, reader.applied_index)
 
@@ -42,42 +68,44 @@ class ListTokens(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> responses.Tokens:
         columns = {name: name for name in ("id", "name", "role", "state", "created_by")}
         times = {"created_at": "created_at_ms", "expires_at": "expires_at_ms"}
-        rows, next_cursor = fetch_page(reader, _TOKENS.format(now=reader.log_time_ms), {**columns, **times}, self)
+        rows, next_cursor = load_page(
+            _ListedToken, reader, _TOKENS.format(now=reader.log_time_ms), {**columns, **times}, self
+        )
         return responses.Tokens([_to_token(row) for row in rows], next_cursor, reader.applied_index)
 
 
 def resolve_user(reader: Reader, text: str) -> str | None:
     """Return the ID of the user with this e-mail address or ID."""
-    row = reader.one("SELECT id FROM user WHERE id = ? OR email = ?", (text, service.normalize_email(reader, text)))
-    return str(row["id"]) if row else None
+    user = find_account_by_id(reader, text) or find_account(reader, service.normalize_email(reader, text))
+    return user.id if user else None
 
 
 def resolve_token(reader: Reader, text: str) -> str | None:
     """Return the ID of the token with this name or ID. The token itself is not accepted."""
-    row = reader.one("SELECT id FROM token WHERE id = ? OR name = ?", (text, text))
-    return str(row["id"]) if row else None
+    token = find_token(reader, text) or find_token_by_name(reader, text)
+    return token.id if token else None
 
 
-def _to_user(row: dict[str, Any]) -> responses.User:
+def _to_user(row: _ListedUser) -> responses.User:
     return responses.User(
-        id=row["id"],
-        email=row["email"],
-        role=row["role"],
-        disabled=bool(row["disabled"]),
-        must_change_password=bool(row["must_change"]),
-        sessions=row["sessions"],
-        created_at=rfc3339(row["created_at_ms"]),
+        id=row.id,
+        email=row.email,
+        role=row.role,
+        disabled=row.disabled,
+        must_change_password=row.must_change,
+        sessions=row.sessions,
+        created_at=rfc3339(row.created_at_ms),
     )
 
 
-def _to_token(row: dict[str, Any]) -> responses.Token:
-    expires = row["expires_at_ms"]
+def _to_token(row: _ListedToken) -> responses.Token:
+    expires = row.expires_at_ms
     return responses.Token(
-        id=row["id"],
-        name=row["name"],
-        role=row["role"],
-        state=row["state"],
-        created_by=row["created_by"],
-        created_at=rfc3339(row["created_at_ms"]),
+        id=row.id,
+        name=row.name,
+        role=row.role.value,
+        state=row.state,
+        created_by=row.created_by,
+        created_at=rfc3339(row.created_at_ms),
         expires_at=rfc3339(expires) if expires is not None else None,
     )

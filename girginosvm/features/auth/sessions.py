@@ -12,9 +12,16 @@ from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, Forbidden, Unauthenticated
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.auth import responses, sign_in_attempts, tokens
+from girginosvm.features.auth import legacy, responses, sign_in_attempts, tokens
 from girginosvm.features.auth.commands import Password
+from girginosvm.features.auth.records import (
+    Account,
+    Session,
+    find_account_by_id,
+    find_session,
+)
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 SESSION_DURATION_MS: Final = 8 * 3600 * 1000
 # A session can be renewed in its last five minutes.
@@ -42,21 +49,10 @@ class RecordSignInAttempt(Command, frozen=True, kw_only=True):
     email: Annotated[str, field("E-mail address as entered, in lowercase. The user may not exist.", max_length=254)]
     address: Address
 
+    @since(version=2, before=legacy.record_sign_in_attempt)
     def apply(self, tx: Tx) -> Answer:
-        if tx.version > 1:
-            sign_in_attempts.check(tx, self.email, self.address, tx.log_time_ms)
-            sign_in_attempts.record_attempt(tx, self.email, self.address)
-            return {}
-        until = sign_in_attempts.locked_until_ms(tx, self.email, self.address, tx.log_time_ms)
-        if until is not None:
-            raise sign_in_attempts.lockout_error(until - tx.log_time_ms)
-        tx.execute("DELETE FROM sign_in_attempt WHERE last_at_ms <= ?", (tx.log_time_ms - sign_in_attempts.LOCKOUT_MS,))
-        for key in (self.email, ""):
-            tx.execute(
-                "INSERT INTO sign_in_attempt VALUES (?, ?, 1, ?) ON CONFLICT DO UPDATE "
-                "SET count = count + 1, last_at_ms = excluded.last_at_ms",
-                (key, self.address, tx.log_time_ms),
-            )
+        sign_in_attempts.check(tx, self.email, self.address, tx.log_time_ms)
+        sign_in_attempts.record_attempt(tx, self.email, self.address)
         return {}
 
 
@@ -78,50 +74,37 @@ class OpenSession(Command, frozen=True, kw_only=True):
     checked: Annotated[str, field("SHA-256 of the stored password hash, hex.", max_length=64, since=2)] = ""
 
     def apply(self, tx: Tx) -> Answer:
-        row = tx.one("SELECT * FROM user WHERE id = ? AND disabled = 0", (self.user,))
-        if row is None or (tx.version > 1 and self.checked != tokens.digest(row["password_hash"])):
+        account = find_account_by_id(tx, self.user)
+        if account is None or account.disabled or not self._has_checked_password(tx, account):
             raise Unauthenticated("sign-in-failed", "wrong e-mail address or password")
-        if tx.version > 1:
-            return _create_session(tx, row, self.token_hash, self.address)
-        tx.execute("DELETE FROM session WHERE expires_at_ms <= ?", (tx.log_time_ms,))
-        # A successful attempt does not count for the address, and resets the count of the account.
-        tx.execute("DELETE FROM sign_in_attempt WHERE email = ? AND address = ?", (row["email"], self.address))
-        tx.execute(
-            "UPDATE sign_in_attempt SET count = max(0, count - 1) WHERE email = '' AND address = ?", (self.address,)
-        )
-        expires_at_ms = tx.log_time_ms + SESSION_DURATION_MS
-        tx.insert(
-            "session",
-            token_hash=self.token_hash,
-            user=self.user,
-            address=self.address,
-            created_at_ms=tx.log_time_ms,
-            expires_at_ms=expires_at_ms,
-        )
-        tx.event(
-            "session.opened", "user", self.user, event_text("session.opened", email=row["email"], address=self.address)
-        )
-        return {"expires_at_ms": expires_at_ms}
+        return _create_session(tx, account, self.token_hash, self.address, self._record_success(tx, account))
+
+    @since(version=2, before=legacy.accept_any_password)
+    def _has_checked_password(self, tx: Tx, account: Account) -> bool:
+        return self.checked == tokens.digest(account.password_hash)
+
+    @since(version=2, before=legacy.record_success)
+    def _record_success(self, tx: Tx, account: Account) -> int:
+        return sign_in_attempts.record_success(tx, account.id, account.email, self.address)
 
 
-def _create_session(tx: Tx, row: dict[str, Any], token_hash: str, address: str) -> Answer:
-    """Create a session, and reset the attempts that its sign-in has proven legitimate."""
-    failed_attempts = sign_in_attempts.record_success(tx, row["id"], row["email"], address)
+def _create_session(tx: Tx, account: Account, token_hash: str, address: str, failed_attempts: int) -> Answer:
+    """Create a session and delete the expired ones. Its event mentions the failed attempts before the sign-in."""
     tx.execute("DELETE FROM session WHERE expires_at_ms <= ?", (tx.log_time_ms,))
     expires_at_ms = tx.log_time_ms + SESSION_DURATION_MS
     tx.insert(
         "session",
         token_hash=token_hash,
-        user=row["id"],
+        user=account.id,
         address=address,
         created_at_ms=tx.log_time_ms,
         expires_at_ms=expires_at_ms,
     )
     if failed_attempts:
-        text = event_text("session.opened.after", email=row["email"], address=address, count=failed_attempts)
+        text = event_text("session.opened.after", email=account.email, address=address, count=failed_attempts)
     else:
-        text = event_text("session.opened", email=row["email"], address=address)
-    tx.event("session.opened", "user", row["id"], text)
+        text = event_text("session.opened", email=account.email, address=address)
+    tx.event("session.opened", "user", account.id, text)
     return {"expires_at_ms": expires_at_ms}
 
 
@@ -143,14 +126,15 @@ class ReplacePassword(Command, frozen=True, kw_only=True):
     address: Address
 
     def apply(self, tx: Tx) -> Answer:
-        row = tx.one("SELECT * FROM user WHERE id = ? AND disabled = 0", (self.user,))
-        if row is None or self.checked != tokens.digest(row["password_hash"]):
+        account = find_account_by_id(tx, self.user)
+        if account is None or account.disabled or self.checked != tokens.digest(account.password_hash):
             raise Forbidden("password-wrong", "the current password is wrong")
         tx.execute("UPDATE user SET password_hash = ?, must_change = 0 WHERE id = ?", (self.password, self.user))
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
         sign_in_attempts.forget_sources(tx, self.user)
-        tx.event("user.password-set", "user", self.user, event_text("user.password-set", email=row["email"]))
-        return _create_session(tx, row, self.token_hash, self.address)
+        tx.event("user.password-set", "user", self.user, event_text("user.password-set", email=account.email))
+        failed_attempts = sign_in_attempts.record_success(tx, account.id, account.email, self.address)
+        return _create_session(tx, account, self.token_hash, self.address, failed_attempts)
 
 
 @action(
@@ -168,30 +152,31 @@ class RotateSession(Command, frozen=True, kw_only=True):
     new_hash: Hash
 
     def apply(self, tx: Tx) -> Answer:
-        row = tx.one(
-            "SELECT * FROM session WHERE token_hash = ? AND expires_at_ms > ?", (self.token_hash, tx.log_time_ms)
-        )
-        if row is None:
+        session = find_session(tx, self.token_hash)
+        if session is None or session.expires_at_ms <= tx.log_time_ms:
             raise Unauthenticated("token-invalid", "invalid or expired token")
-        left_ms = row["expires_at_ms"] - tx.log_time_ms
+        left_ms = session.expires_at_ms - tx.log_time_ms
         if left_ms > REFRESH_WINDOW_MS:
             wait_s = -(-(left_ms - REFRESH_WINDOW_MS) // 1000)
             detail = f"a session can only be renewed in its last 5 minutes, which begin in {wait_s} s"
             raise Conflict("refresh-too-early", detail, retry_after_s=wait_s)
-        expires_at_ms = tx.log_time_ms + SESSION_DURATION_MS
-        if tx.version > 1:
-            expires_at_ms = min(expires_at_ms, row["created_at_ms"] + MAX_SESSION_MS)
-            if expires_at_ms <= row["expires_at_ms"]:
-                raise Conflict(
-                    "session-ends",
-                    "the session cannot be renewed: it ends 24 hours after sign-in",
-                    hint="sign in again",
-                )
+        expires_at_ms = _limit_session_end(tx, session, tx.log_time_ms + SESSION_DURATION_MS)
         tx.execute(
             "UPDATE session SET token_hash = ?, expires_at_ms = ? WHERE token_hash = ?",
             (self.new_hash, expires_at_ms, self.token_hash),
         )
         return {"expires_at_ms": expires_at_ms}
+
+
+@since(version=2, before=legacy.unlimited_session_end)
+def _limit_session_end(tx: Tx, session: Session, expires_at_ms: int) -> int:
+    """Return the end of a renewed session. Raises Conflict ``session-ends`` if it has reached its longest duration."""
+    expires_at_ms = min(expires_at_ms, session.created_at_ms + MAX_SESSION_MS)
+    if expires_at_ms <= session.expires_at_ms:
+        raise Conflict(
+            "session-ends", "the session cannot be renewed: it ends 24 hours after sign-in", hint="sign in again"
+        )
+    return expires_at_ms
 
 
 @action("POST /v1/auth/end", permission="self.report", summary="End a session", audit="sign out", response=Answer)
@@ -201,13 +186,14 @@ class CloseSession(Command, frozen=True, kw_only=True):
     token_hash: Hash
 
     def apply(self, tx: Tx) -> Answer:
-        row = tx.one(
-            "SELECT user, email FROM session JOIN user ON user.id = session.user WHERE token_hash = ?",
+        account = tx.load_one(
+            Account,
+            "SELECT user.* FROM session JOIN user ON user.id = session.user WHERE token_hash = ?",
             (self.token_hash,),
         )
-        if row is not None:
+        if account is not None:
             tx.execute("DELETE FROM session WHERE token_hash = ?", (self.token_hash,))
-            tx.event("session.closed", "user", row["user"], event_text("session.closed", email=row["email"]))
+            tx.event("session.closed", "user", account.id, event_text("session.closed", email=account.email))
         return {}
 
 

@@ -8,10 +8,14 @@ anyone can try an account from many sources.
 from __future__ import annotations
 
 import ipaddress
-from typing import Any, Final
+from typing import Final
 
 from girginosvm.core.errors import Unauthenticated
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.auth.records import (
+    find_account,
+)
+from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
 # Failed attempts per account and source before this pair is locked for LOCKOUT_MS.
@@ -25,6 +29,11 @@ PAUSE_MS: Final = 5_000
 MAX_PAUSE_MS: Final = 60_000
 # How long a source stays known after a user has signed in from it.
 KNOWN_SOURCE_MS: Final = 90 * 24 * 3600 * 1000
+
+
+class _Attempts(Record, frozen=True, kw_only=True):
+    count: int
+    last_at_ms: int
 
 
 def normalize_source(address: str) -> str:
@@ -41,35 +50,18 @@ def normalize_source(address: str) -> str:
     return str(ip.ipv4_mapped or f"{ipaddress.IPv6Address(int(ip) >> 64 << 64)}/64")
 
 
-def locked_until_ms(db: Any, email: str, address: str, now_ms: int) -> int | None:
-    """Return when the lock of this account and address ends, or None if there is none. Rule of feature level 1.
-
-    ``db`` is a reader or a transaction.
-    """
-    for key, limit in ((email, MAX_ATTEMPTS), ("", MAX_ADDRESS_ATTEMPTS)):
-        row = db.one("SELECT count, last_at_ms FROM sign_in_attempt WHERE email = ? AND address = ?", (key, address))
-        if row is not None and row["count"] >= limit and now_ms < row["last_at_ms"] + LOCKOUT_MS:
-            return int(row["last_at_ms"]) + LOCKOUT_MS
-    return None
-
-
-def check(db: Any, email: str, address: str, now_ms: int) -> None:
+def check(db: Database, email: str, address: str, now_ms: int) -> None:
     """Raise Unauthenticated ``locked-out`` if this account must not be tried from this address now.
 
     ``now_ms`` is log time.
     """
-    if db.level < 2:
-        until = locked_until_ms(db, email, address, now_ms)
-        if until is not None:
-            raise lockout_error(until - now_ms)
-        return
     source = normalize_source(address)
-    count, last_ms = _get_attempts(db, email, source)
+    count, last_ms = get_attempts(db, email, source)
     if count >= MAX_ATTEMPTS and now_ms < last_ms + LOCKOUT_MS:
         raise lockout_error(last_ms + LOCKOUT_MS - now_ms)
     left_ms = max(
-        _remaining_pause_ms(*_get_attempts(db, "", source), MAX_ADDRESS_ATTEMPTS, now_ms),
-        _remaining_pause_ms(*_get_attempts(db, email, ""), MAX_ACCOUNT_ATTEMPTS, now_ms),
+        _remaining_pause_ms(*get_attempts(db, "", source), MAX_ADDRESS_ATTEMPTS, now_ms),
+        _remaining_pause_ms(*get_attempts(db, email, ""), MAX_ACCOUNT_ATTEMPTS, now_ms),
     )
     if left_ms > 0 and not _is_known_source(db, email, source):
         raise _throttled_error(left_ms)
@@ -85,19 +77,19 @@ def record_attempt(tx: Tx, email: str, address: str) -> None:
             "SET count = count + 1, last_at_ms = excluded.last_at_ms",
             (*key, tx.log_time_ms),
         )
-    user = tx.one("SELECT id FROM user WHERE email = ?", (email,))
+    user = find_account(tx, email)
     # The name of an unknown account is not recorded: it may be a password typed into the wrong field.
-    subject = user["id"] if user else ""
-    if _get_attempts(tx, email, source)[0] == MAX_ATTEMPTS:
+    subject = user.id if user else ""
+    if get_attempts(tx, email, source)[0] == MAX_ATTEMPTS:
         if user:
             text = event_text("sign-in.locked", count=MAX_ATTEMPTS, email=email, address=source)
         else:
             text = event_text("sign-in.locked.unknown", count=MAX_ATTEMPTS, address=source)
         tx.event("sign-in.locked", "user", subject, text)
-    if _get_attempts(tx, "", source)[0] == MAX_ADDRESS_ATTEMPTS:
+    if get_attempts(tx, "", source)[0] == MAX_ADDRESS_ATTEMPTS:
         text = event_text("sign-in.slowed.address", count=MAX_ADDRESS_ATTEMPTS, address=source)
         tx.event("sign-in.slowed", "user", "", text)
-    if user and _get_attempts(tx, email, "")[0] == MAX_ACCOUNT_ATTEMPTS:
+    if user and get_attempts(tx, email, "")[0] == MAX_ACCOUNT_ATTEMPTS:
         text = event_text("sign-in.slowed.account", count=MAX_ACCOUNT_ATTEMPTS, email=email)
         tx.event("sign-in.slowed", "user", subject, text)
 
@@ -108,7 +100,7 @@ def record_success(tx: Tx, user: str, email: str, address: str) -> int:
     Returns the number of failed attempts before this one.
     """
     source = normalize_source(address)
-    attempts, _ = _get_attempts(tx, email, source)
+    attempts, _ = get_attempts(tx, email, source)
     tx.execute("DELETE FROM sign_in_attempt WHERE email = ? AND address = ?", (email, source))
     for key in (("", source), (email, "")):
         tx.execute(
@@ -142,10 +134,10 @@ def _throttled_error(left_ms: int) -> Unauthenticated:
     return Unauthenticated("locked-out", detail, retry_after_s=seconds)
 
 
-def _get_attempts(db: Any, email: str, source: str) -> tuple[int, int]:
+def get_attempts(db: Database, email: str, source: str) -> tuple[int, int]:
     """Return the number of attempts and the time of the last one."""
-    row = db.one("SELECT count, last_at_ms FROM sign_in_attempt WHERE email = ? AND address = ?", (email, source))
-    return (int(row["count"]), int(row["last_at_ms"])) if row else (0, 0)
+    row = db.load_one(_Attempts, "SELECT * FROM sign_in_attempt WHERE email = ? AND address = ?", (email, source))
+    return (row.count, row.last_at_ms) if row else (0, 0)
 
 
 def _remaining_pause_ms(count: int, last_ms: int, limit: int, now_ms: int) -> int:
@@ -155,7 +147,7 @@ def _remaining_pause_ms(count: int, last_ms: int, limit: int, now_ms: int) -> in
     return last_ms + min(PAUSE_MS * (count // limit), MAX_PAUSE_MS) - now_ms
 
 
-def _is_known_source(db: Any, email: str, source: str) -> bool:
+def _is_known_source(db: Database, email: str, source: str) -> bool:
     """Return whether the user has signed in from this source before."""
     sql = "SELECT 1 FROM sign_in_source JOIN user ON user.id = sign_in_source.user WHERE email = ? AND source = ?"
     return db.one(sql, (email, source)) is not None

@@ -10,6 +10,10 @@ from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import responses, token_ownership
 from girginosvm.features.auth.commands import RoleName
+from girginosvm.features.auth.records import (
+    find_token,
+    find_token_by_name,
+)
 from girginosvm.features.auth.sessions import Hash
 from girginosvm.state.tx import Tx
 
@@ -38,14 +42,14 @@ class RecordToken(Command, frozen=True, kw_only=True, rename={"reuse_existing": 
     reuse_existing: Annotated[bool, field("Return an existing token of this name.")] = False
 
     def apply(self, tx: Tx) -> Answer:
-        row = tx.one("SELECT * FROM token WHERE name = ?", (self.name,))
+        row = find_token_by_name(tx, self.name)
         if row is not None and self.reuse_existing:
-            return {"token": row["id"], "expires_at_ms": row["expires_at_ms"]}
+            return {"token": row.id, "expires_at_ms": row.expires_at_ms}
         if row is not None:
             raise Conflict(
                 "token-exists", f"cannot create token {self.name}: the name was used before. Choose another name"
             )
-        if tx.version > 1 and not self.reuse_existing:
+        if not self.reuse_existing:
             token_ownership.check_token_name(tx, self.name)
         token = tx.new_id()
         expires_at_ms = tx.log_time_ms + self.days * _DAY_MS if self.days else None
@@ -80,12 +84,12 @@ class RevokeToken(Command, frozen=True, kw_only=True):
     token: Annotated[NameOrId, field("Name or ID of the token.", resource="token")]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = tx.one("SELECT * FROM token WHERE id = ?", (self.token,))
+        row = find_token(tx, self.token)
         if row is None:
             raise NotFound("token-missing", f"API token {self.token} does not exist")
-        if row["revoked_at_ms"] is None:
+        if row.revoked_at_ms is None:
             tx.execute("UPDATE token SET revoked_at_ms = ? WHERE id = ?", (tx.log_time_ms, self.token))
-            tx.event("token.revoked", "token", self.token, event_text("token.revoked", name=row["name"]))
+            tx.event("token.revoked", "token", self.token, event_text("token.revoked", name=row.name))
         return {"token": self.token}
 
 

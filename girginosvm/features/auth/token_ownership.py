@@ -9,8 +9,12 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, Forbidden
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.auth.records import (
+    find_token_by_name,
+)
 from girginosvm.features.membership import service as membership
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # Name of the administrator token from the settings file. It is an ordinary token row and can be revoked.
 CLUSTER_TOKEN: Final = "cluster-token"
@@ -23,10 +27,10 @@ def tokens_created_by(tx: Tx, email: str) -> tuple[str, ...]:
     names: set[str] = set()
     creators = [email]
     while creators:
-        for row in tx.all("SELECT name FROM token WHERE created_by = ? ORDER BY name", (creators.pop(),)):
-            if row["name"] not in names:
-                names.add(row["name"])
-                creators += [] if row["name"] in RESERVED_NAMES else [row["name"]]
+        for name in tx.column("SELECT name FROM token WHERE created_by = ? ORDER BY name", (creators.pop(),)):
+            if name not in names:
+                names.add(name)
+                creators += [] if name in RESERVED_NAMES else [name]
     return tuple(sorted(names))
 
 
@@ -34,16 +38,17 @@ def revoke_tokens_of(tx: Tx, email: str) -> tuple[str, ...]:
     """Revoke all API and join tokens of this user, and return the names of the revoked API tokens."""
     names, revoked = tokens_created_by(tx, email), []
     for name in names:
-        row = tx.one("SELECT id FROM token WHERE name = ? AND revoked_at_ms IS NULL", (name,))
-        if row is not None:
-            tx.execute("UPDATE token SET revoked_at_ms = ? WHERE id = ?", (tx.log_time_ms, row["id"]))
-            tx.event("token.revoked", "token", row["id"], event_text("token.revoked", name=name))
+        token = find_token_by_name(tx, name)
+        if token is not None and token.revoked_at_ms is None:
+            tx.execute("UPDATE token SET revoked_at_ms = ? WHERE id = ?", (tx.log_time_ms, token.id))
+            tx.event("token.revoked", "token", token.id, event_text("token.revoked", name=name))
             revoked.append(name)
     for creator in (email, *(name for name in names if name not in RESERVED_NAMES)):
         membership.revoke_tokens_of(tx, creator)
     return tuple(revoked)
 
 
+@since(version=2)
 def check_token_name(tx: Tx, name: str) -> None:
     """Raise Conflict ``name-reserved`` if the platform or a node already has this name in the event log."""
     if name in RESERVED_NAMES or membership.is_called(tx, name):

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import hashlib
 
-import msgspec
-
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unauthenticated
 from girginosvm.features.auth import token_ownership
+from girginosvm.features.auth.records import (
+    find_account_by_id,
+    find_token,
+)
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 
 
-class TokenOwner(msgspec.Struct, frozen=True):
+class TokenOwner(Record, frozen=True):
     """The owner of a session token or API token. ``expires_at_ms`` is None for a token that never expires."""
 
     kind: str
@@ -31,17 +34,13 @@ def digest(text: str) -> str:
 
 def find_token_owner(reader: Reader, token_hash: str, now_ms: int) -> TokenOwner | None:
     """Return the owner of the token with this hash, or None if it is unknown, expired, revoked or its user disabled."""
-    row = reader.one(
+    return reader.load_one(
+        TokenOwner,
         "SELECT 'session' AS kind, user.id, email AS name, role, must_change, expires_at_ms FROM session "
         "JOIN user ON user.id = session.user WHERE token_hash = ? AND expires_at_ms > ? AND disabled = 0 UNION ALL "
         "SELECT 'token', id, name, role, 0, expires_at_ms FROM token "
         "WHERE token_hash = ? AND revoked_at_ms IS NULL AND (expires_at_ms IS NULL OR expires_at_ms > ?)",
         (token_hash, now_ms, token_hash, now_ms),
-    )
-    if row is None:
-        return None
-    return TokenOwner(
-        row["kind"], row["id"], row["name"], Role(row["role"]), bool(row["must_change"]), row["expires_at_ms"]
     )
 
 
@@ -68,13 +67,13 @@ def expected_actor_rows(reader: Reader, actor: Actor) -> tuple[ExpectedRows, ...
     """
     if actor.kind in ("local", "system") or actor.id.startswith("node:"):
         return ()
-    user = reader.one("SELECT role, disabled AS ended FROM user WHERE id = ?", (actor.id,))
-    token = reader.one("SELECT role, revoked_at_ms IS NOT NULL AS ended FROM token WHERE id = ?", (actor.id,))
+    user, token = find_account_by_id(reader, actor.id), find_token(reader, actor.id)
     row = user or token
     if row is None and actor.kind == "node":  # the node acts for itself, not for a user
         return ()
+    has_ended = user.disabled if user else token is not None and token.revoked_at_ms is not None
     # A node that acts for a user has its own role.
-    if row is None or row["ended"] or (actor.kind != "node" and row["role"] != actor.role.value):
+    if row is None or has_ended or (actor.kind != "node" and row.role != actor.role):
         raise invalid_token()
     return (reader.row_version("user" if user else "token", "id", actor.id),)
 

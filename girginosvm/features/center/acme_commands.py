@@ -18,7 +18,6 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.features.center import certificates
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
@@ -139,12 +138,12 @@ class StartAcmeOrder(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, int]:
         nodes.require_own_node(tx, self.node)
-        row = tx.one("SELECT * FROM center_acme WHERE one = ?", (1,))
-        if row is None or row["order_number"] != self.previous or tx.log_time_ms < row["retry_at_ms"]:
+        account = certificates.get_account(tx)
+        if account is None or account.order_number != self.previous or tx.log_time_ms < account.retry_at_ms:
             raise PreconditionFailed("acme-order-passed", "no certificate is to be ordered now")
         tx.execute("DELETE FROM center_challenge")
         tx.execute("DELETE FROM center_challenge_found")
-        retry_ms = 1000 * retry_delay_s(row["failures"] + 1, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
+        retry_ms = 1000 * retry_delay_s(account.failures + 1, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
         tx.execute(
             "UPDATE center_acme SET order_number = ?, order_node = ?, failures = failures + 1, retry_at_ms = ?",
             (tx.index, self.node, tx.log_time_ms + round(retry_ms)),
@@ -221,7 +220,7 @@ class ReportAcmeFailure(Command, frozen=True, kw_only=True):
     retry_after_s: Annotated[int, field("How long the CA wants no new order.", ge=0, le=90 * 86_400)] = 0
 
     def apply(self, tx: Tx) -> dict[str, int]:
-        row = _require_order(tx, self.order)
+        account = _require_order(tx, self.order)
         _forget_order(tx)
         tx.execute(
             "UPDATE center_acme SET order_number = 0, order_node = '', problem_code = ?, problem = ?, at_ms = ?, "
@@ -229,18 +228,18 @@ class ReportAcmeFailure(Command, frozen=True, kw_only=True):
             (self.code, self.problem, tx.log_time_ms, tx.log_time_ms + 1000 * self.retry_after_s),
         )
         operations.finish(tx, certificates.OPERATION_SUBJECT, tx.index, code=self.code, problem=self.problem)
-        if (row["problem_code"], row["problem"]) != (self.code, self.problem):
+        if (account.problem_code, account.problem) != (self.code, self.problem):
             text = event_text("center.certificate.failed", why=self.problem)
             tx.event("center.certificate.failed", "center", "", text)
         return {"order": self.order}
 
 
-def _require_order(tx: Tx, order: int) -> Row:
-    """Return the row of the account. Raises PreconditionFailed ``acme-order-passed`` unless this order is the last."""
-    row = tx.one("SELECT * FROM center_acme WHERE one = ?", (1,))
-    if row is None or row["order_number"] != order:
+def _require_order(tx: Tx, order: int) -> certificates.AcmeAccount:
+    """Return the account. Raises PreconditionFailed ``acme-order-passed`` unless this order is the last."""
+    account = certificates.get_account(tx)
+    if account is None or account.order_number != order:
         raise PreconditionFailed("acme-order-passed", f"order {order} was replaced or cancelled")
-    return row
+    return account
 
 
 def _forget_order(tx: Tx) -> None:

@@ -171,11 +171,11 @@ class RemindOfCertificate(Command, frozen=True, kw_only=True):
     certificate: Annotated[int, field("Log index of the certificate.", ge=1)]
 
     def apply(self, tx: Tx) -> dict[str, bool]:
-        row = tx.one("SELECT * FROM center_certificate WHERE one = ?", (1,))
-        if row is None or row["created_index"] != self.certificate or row["reminded"]:
+        stored = certificates.get_certificate(tx)
+        if stored is None or stored.created_index != self.certificate or stored.reminded:
             return {"reminded": False}
         tx.execute("UPDATE center_certificate SET reminded = 1")
-        until = rfc3339(row["valid_until_ms"])[:10]
-        text = event_text("center.certificate.expires", names=", ".join(row["names"].split(" ")[:5]), until=until)
+        until = rfc3339(stored.valid_until_ms)[:10]
+        text = event_text("center.certificate.expires", names=", ".join(stored.names[:5]), until=until)
         tx.event("center.certificate.expires", "center", "", text)
         return {"reminded": True}

@@ -12,15 +12,15 @@ from girginosvm.core.errors import Conflict
 from girginosvm.features.center.service import host_of
 from girginosvm.features.membership import service as members
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record, to_record
 from girginosvm.state.tx import Tx
 
-_LEVEL: Final = 2  # the feature level that introduced its table
 OPERATION_SUBJECT: Final = "center-certificate"
 _DAY_MS: Final = 86_400_000
 _REMINDER_MS: Final = 21 * _DAY_MS
 
 
-class CenterCertificate(msgspec.Struct, frozen=True, kw_only=True):
+class CenterCertificate(Record, frozen=True, kw_only=True):
     """The certificate of the centers. ``created_index`` is different for each one."""
 
     created_index: int
@@ -52,16 +52,11 @@ class CenterCertificate(msgspec.Struct, frozen=True, kw_only=True):
 
 def get_certificate(reader: Reader | Tx) -> CenterCertificate | None:
     """Return the certificate of the centers; None if they use those of the cluster's CA."""
-    if reader.level < _LEVEL:
-        return None
     row = reader.one("SELECT * FROM center_certificate")
-    if row is None:
-        return None
-    values = {name: row[name] for name in CenterCertificate.__struct_fields__}
-    return CenterCertificate(**(values | {"names": tuple(row["names"].split(" "))}))
+    return None if row is None else to_record(CenterCertificate, row | {"names": row["names"].split(" ")})
 
 
-class AcmeAccount(msgspec.Struct, frozen=True, kw_only=True):
+class AcmeAccount(Record, frozen=True, kw_only=True):
     """The account for orders by ACME, and the state of the last order.
 
     ``order_number`` is 0 if no order runs. ``retry_at_ms`` is the log time before which there is no new one.
@@ -82,8 +77,7 @@ class AcmeAccount(msgspec.Struct, frozen=True, kw_only=True):
 
 def get_account(reader: Reader | Tx) -> AcmeAccount | None:
     """Return the account for orders by ACME; None if the cluster orders no certificates."""
-    row = reader.one("SELECT * FROM center_acme") if reader.level >= _LEVEL else None
-    return AcmeAccount(**{name: row[name] for name in AcmeAccount.__struct_fields__}) if row else None
+    return reader.load_one(AcmeAccount, "SELECT * FROM center_acme")
 
 
 class OrderPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +122,7 @@ def get_order_plan(reader: Reader) -> OrderPlan | None:
     return OrderPlan(account=account, certificate=certificate, names=tuple(names), key_is_known=key_is_known)
 
 
-class Challenge(msgspec.Struct, frozen=True):
+class Challenge(Record, frozen=True):
     """What every center answers to a CA during an order."""
 
     token: str
@@ -138,18 +132,14 @@ class Challenge(msgspec.Struct, frozen=True):
 
 def list_challenges(reader: Reader) -> tuple[Challenge, ...]:
     """Return the challenges of the running order."""
-    if reader.level < _LEVEL:
-        return ()
-    rows = reader.all("SELECT token, answer, order_number FROM center_challenge ORDER BY token")
-    return tuple(Challenge(**row) for row in rows)
+    return tuple(reader.load(Challenge, "SELECT * FROM center_challenge ORDER BY token"))
 
 
 def challenge_ports(reader: Reader, order: int) -> dict[str, str]:
     """Return the centers that have opened the port for the challenges of an order, or could not: a problem for each."""
-    rows = reader.all(
-        "SELECT f.node, f.problem FROM center_challenge_found f WHERE order_number = ? ORDER BY node", (order,)
+    return reader.mapping(
+        "SELECT node, problem FROM center_challenge_found WHERE order_number = ? ORDER BY node", (order,)
     )
-    return {row["node"]: row["problem"] for row in rows}
 
 
 def dns_names(reader: Reader | Tx) -> list[str]:
@@ -179,8 +169,8 @@ def _is_address(host: str) -> bool:
 
 def public_hosts(reader: Reader | Tx) -> list[str]:
     """Return the hosts in the public URLs of all centers, without repetitions."""
-    urls = reader.all("SELECT public_url FROM center ORDER BY node")
-    return list(dict.fromkeys(host for row in urls if (host := host_of(row["public_url"]))))
+    urls = reader.column("SELECT public_url FROM center ORDER BY node")
+    return list(dict.fromkeys(host for url in urls if (host := host_of(url))))
 
 
 def covers(names: Iterable[str], host: str) -> bool:

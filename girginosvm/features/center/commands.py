@@ -14,8 +14,13 @@ from girginosvm.core.parsing.host_port import is_host_port
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.auth import service as auth
 from girginosvm.features.center import service
+from girginosvm.features.membership.records import (
+    find_member,
+)
 from girginosvm.features.node import service as nodes
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 NodeRef = Annotated[str, field("Node. Default: the connected node.", resource="member", max_length=63)]
 Bind = Annotated[
@@ -36,6 +41,11 @@ Url = Annotated[
         max_length=260,
     ),
 ]
+
+
+class _Promotion(Record, frozen=True, kw_only=True):
+    created_index: int
+    at_ms: int
 
 
 @action(
@@ -82,17 +92,16 @@ class PromoteCenter(Command, frozen=True, kw_only=True):
             raise Invalid("body-invalid", f"{self.bind!r} is not an IP address with port (example: 0.0.0.0:1997)")
         if self.admin_password:
             auth.set_administrator(tx, self.admin_email, self.admin_password)
-        previous = tx.one("SELECT created_index, at_ms FROM center WHERE node = ?", (self.node,))
+        previous = tx.load_one(_Promotion, "SELECT created_index, at_ms FROM center WHERE node = ?", (self.node,))
         tx.execute("DELETE FROM center WHERE node = ?", (self.node,))
-        if tx.version > 1:  # the node reports again, also if nothing has changed
-            tx.execute("DELETE FROM center_found WHERE node = ?", (self.node,))
+        self._forget_report(tx)
         tx.insert(
             "center",
             node=self.node,
-            created_index=previous["created_index"] if previous else tx.index,
+            created_index=previous.created_index if previous else tx.index,
             bind=self.bind,
             public_url=self.public_url.rstrip("/"),
-            at_ms=previous["at_ms"] if previous else tx.log_time_ms,
+            at_ms=previous.at_ms if previous else tx.log_time_ms,
         )
         tx.event(
             "center.promoted",
@@ -101,6 +110,11 @@ class PromoteCenter(Command, frozen=True, kw_only=True):
             event_text("center.promoted", name=name, url=self.public_url, bind=self.bind),
         )
         return {"node": name, "bind": self.bind, "public_url": self.public_url}
+
+    @since(version=2)
+    def _forget_report(self, tx: Tx) -> None:
+        """Make the node report its center again, also if nothing has changed."""
+        tx.execute("DELETE FROM center_found WHERE node = ?", (self.node,))
 
 
 @action(
@@ -161,10 +175,10 @@ class ReportCenter(Command, frozen=True, kw_only=True):
 
 
 def _select_name(tx: Tx, node: str) -> str:
-    row = tx.one("SELECT name FROM member WHERE id = ?", (node,))
+    row = find_member(tx, node)
     if row is None:
         raise NotFound(
             "member-missing",
             f"node {node} is not a member of the cluster yet: it has no address that other nodes can reach",
         )
-    return str(row["name"])
+    return row.name

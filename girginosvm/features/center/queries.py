@@ -3,8 +3,15 @@
 from girginosvm.core.action import Query, action
 from girginosvm.features.center import certificates
 from girginosvm.features.center.responses import Center, Centers, CertificateState
+from girginosvm.features.center.service import DesiredCenter
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.reader import Reader
+
+
+class _ListedCenter(DesiredCenter, frozen=True, kw_only=True):
+    node: str
+    name: str
+    at_ms: int
 
 
 @action(
@@ -18,22 +25,24 @@ class ShowCenters(Query, frozen=True, kw_only=True):
     """Also shows centers that are being opened or closed."""
 
     def fetch(self, reader: Reader) -> Centers:
-        rows = reader.all(
-            "SELECT member.id, member.name, ifnull(c.bind, '') AS bind, ifnull(c.public_url, '') AS url, "
-            "ifnull(f.bind, '') AS reported_bind, ifnull(f.problem, '') AS problem, ifnull(c.at_ms, f.at_ms) AS at_ms "
+        rows = reader.load(
+            _ListedCenter,
+            "SELECT member.id AS node, member.name, ifnull(c.bind, '') AS bind, ifnull(public_url, '') AS public_url, "
+            "ifnull(f.bind, '') AS reported_bind, ifnull(f.problem, '') AS reported_problem, "
+            "ifnull(c.at_ms, f.at_ms) AS at_ms "
             "FROM member LEFT JOIN center c ON c.node = member.id LEFT JOIN center_found f ON f.node = member.id "
-            "WHERE c.node IS NOT NULL OR f.bind <> '' ORDER BY member.name"
+            "WHERE c.node IS NOT NULL OR f.bind <> '' ORDER BY member.name",
         )
         return Centers(
             [
                 Center(
-                    node=row["id"],
-                    name=row["name"],
-                    bind=row["bind"],
-                    public_url=row["url"],
-                    problem=row["problem"],
-                    state=_state_of(row["bind"], row["reported_bind"], row["problem"]),
-                    since=rfc3339(row["at_ms"]),
+                    node=row.node,
+                    name=row.name,
+                    bind=row.bind,
+                    public_url=row.public_url,
+                    problem=row.reported_problem,
+                    state=_state_of(row),
+                    since=rfc3339(row.at_ms),
                 )
                 for row in rows
             ],
@@ -41,12 +50,12 @@ class ShowCenters(Query, frozen=True, kw_only=True):
         )
 
 
-def _state_of(bind: str, reported_bind: str, problem: str) -> str:
-    if not bind:
+def _state_of(center: DesiredCenter) -> str:
+    if not center.bind:
         return "closing"
-    if problem:
+    if center.reported_problem:
         return "failed"
-    return "serving" if reported_bind == bind else "opening"
+    return "serving" if center.reported_bind == center.bind else "opening"
 
 
 @action(

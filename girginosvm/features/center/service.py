@@ -7,15 +7,17 @@ import re
 from typing import Final
 from urllib.parse import urlsplit
 
-import msgspec
-
+from girginosvm.features.membership.records import (
+    find_member_by_name,
+)
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 
 _LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
-class DesiredCenter(msgspec.Struct, frozen=True):
+class DesiredCenter(Record, frozen=True):
     """The desired center of a node, and what the node last reported about it."""
 
     bind: str  # IP:port; empty if the node is no center
@@ -48,23 +50,24 @@ def host_of(url: str) -> str:
 
 def get_center(reader: Reader, node: str) -> DesiredCenter:
     """The center of a node; all fields are empty if it has none."""
-    row = reader.one(
-        "SELECT ifnull(c.bind, '') AS bind, ifnull(c.public_url, '') AS url, ifnull(f.bind, '') AS reported_bind, "
-        "ifnull(f.problem, '') AS problem FROM (SELECT ? AS node) n LEFT JOIN center c ON c.node = n.node "
-        "LEFT JOIN center_found f ON f.node = n.node",
+    center = reader.load_one(
+        DesiredCenter,
+        "SELECT ifnull(c.bind, '') AS bind, ifnull(c.public_url, '') AS public_url, "
+        "ifnull(f.bind, '') AS reported_bind, ifnull(f.problem, '') AS reported_problem FROM (SELECT ? AS node) n "
+        "LEFT JOIN center c ON c.node = n.node LEFT JOIN center_found f ON f.node = n.node",
         (node,),
     )
-    assert row is not None
-    return DesiredCenter(row["bind"], row["url"], row["reported_bind"], row["problem"])
+    assert center is not None
+    return center
 
 
 def get_center_of(reader: Reader, name: str) -> DesiredCenter:
     """The center of the member with this name."""
-    row = reader.one("SELECT id FROM member WHERE name = ?", (name,))
-    return get_center(reader, row["id"] if row else "")
+    member = find_member_by_name(reader, name)
+    return get_center(reader, member.id if member else "")
 
 
-class CenterRow(msgspec.Struct, frozen=True):
+class CenterRow(Record, frozen=True):
     """A node that should be a center."""
 
     node: str
@@ -74,7 +77,7 @@ class CenterRow(msgspec.Struct, frozen=True):
 
 def list_centers(reader: Reader) -> tuple[CenterRow, ...]:
     """Every node that should be a center, in order of id; also lost ones, for the case that their hosts return."""
-    return tuple(CenterRow(**row) for row in reader.all("SELECT node, bind, public_url FROM center ORDER BY node"))
+    return tuple(reader.load(CenterRow, "SELECT * FROM center ORDER BY node"))
 
 
 def close_center(tx: Tx, node: str) -> bool:

@@ -73,11 +73,11 @@ class StoreKeyFingerprint(Command, frozen=True, kw_only=True):
     mark: Annotated[str, field("Fingerprint of the key.", min_length=64, max_length=64)]
 
     def apply(self, tx: Tx) -> dict[str, bool]:
-        row = tx.one("SELECT mark FROM cluster_key WHERE one = ?", (1,))
-        if row is None:
+        stored = tx.value("SELECT mark FROM cluster_key WHERE one = ?", (1,))
+        if stored is None:
             tx.insert("cluster_key", one=1, mark=self.mark)
             return {"recorded": True}
-        if row["mark"] != self.mark:
+        if stored != self.mark:
             raise Conflict(
                 "cluster-key-damaged",
                 "the secrets of this cluster are encrypted with another cluster key than this node's",
@@ -148,7 +148,7 @@ class RecordRecovery(Command, frozen=True, kw_only=True):
         nodes.require_own_node(tx, self.member)
         if tx.one("SELECT 1 FROM event WHERE noun = 'cluster' AND subject_id = ? LIMIT 1", (self.recovery,)):
             return {"recorded": False}
-        others = [row["id"] for row in tx.all("SELECT id FROM member WHERE id <> ? ORDER BY id", (self.member,))]
+        others = tx.column("SELECT id FROM member WHERE id <> ? ORDER BY id", (self.member,))
         names = {member.id: member.name for member in (*self.gone, *self.rejoin)}
         closed_centers = []
         for member in (*names, *(member for member in others if member not in names)):

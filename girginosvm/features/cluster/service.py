@@ -7,5 +7,4 @@ from girginosvm.state.reader import Reader
 
 def key_fingerprint(reader: Reader) -> str:
     """The fingerprint of the cluster key that encrypts the secrets; "" before it is recorded."""
-    row = reader.one("SELECT mark FROM cluster_key")
-    return "" if row is None else str(row["mark"])
+    return reader.value("SELECT mark FROM cluster_key") or ""

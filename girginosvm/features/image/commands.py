@@ -7,11 +7,13 @@ from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import NAME_PATTERN, ImageName, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.image import legacy
 from girginosvm.features.image.records import Image, find_copy, find_image, find_image_by_name
 from girginosvm.features.image.service import get_image
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def _require_not_in_drive(tx: Tx, image: Image) -> None:
@@ -137,11 +139,10 @@ class RecordImage(Command, frozen=True, kw_only=True):
         tx.event(f"image.{self.state}", "image", image, text)
         return result
 
+    @since(version=2, before=legacy.never_resume)
     def _resumable_id(self, tx: Tx, failed: Image) -> str:
         """The id of a failed download of the same file on the same node, which then continues with the part that has
         arrived. Otherwise that part is deleted, and the result is empty."""
-        if tx.version == 1:
-            return ""
         if (failed.sha256, failed.format, failed.node) == (self.sha256, self.format, self.node):
             return failed.id
         tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (failed.id, failed.node, failed.format))

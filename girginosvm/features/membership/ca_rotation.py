@@ -14,6 +14,9 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.membership import service
 from girginosvm.features.membership.commands import MemberId
+from girginosvm.features.membership.records import (
+    newest_ca,
+)
 from girginosvm.features.node import service as nodes
 from girginosvm.state.tx import Tx
 
@@ -95,10 +98,10 @@ class OfferCa(Command, frozen=True, kw_only=True):
     cluster_key: Annotated[str, field("The new cluster key, encrypted with the previous one.", max_length=500)]
 
     def apply(self, tx: Tx) -> Answer:
-        newest = tx.one("SELECT max(generation) AS generation FROM ca")
-        if newest is None or not newest["generation"] or not service.needs_ca_rotation(tx):
+        newest = newest_ca(tx)
+        if newest is None or not service.needs_ca_rotation(tx):
             raise PreconditionFailed("authority-passed", "no node was removed since the last CA rotation")
-        generation = newest["generation"] + 1
+        generation = newest.generation + 1
         tx.insert(
             "ca",
             generation=generation,
@@ -131,19 +134,18 @@ class AdvanceCaRotation(Command, frozen=True, kw_only=True):
     phase: Annotated[Literal["used", "alone"], field("The next phase.")]
 
     def apply(self, tx: Tx) -> Answer:
-        row = tx.one("SELECT * FROM ca WHERE generation = ?", (self.generation,))
-        newest = tx.one("SELECT max(generation) AS generation FROM ca")
-        if row is None or newest is None or newest["generation"] != self.generation:
+        newest = newest_ca(tx)
+        if newest is None or newest.generation != self.generation:
             raise PreconditionFailed("authority-passed", f"CA {self.generation} is not the newest CA")
-        if (row["phase"] == "offered") != (self.phase == "used"):
-            raise PreconditionFailed("authority-passed", f"CA {self.generation} is already in phase {row['phase']}")
-        waiting = tx.all(
+        if (newest.phase == "offered") != (self.phase == "used"):
+            raise PreconditionFailed("authority-passed", f"CA {self.generation} is already in phase {newest.phase}")
+        waiting = tx.column(
             "SELECT name FROM member LEFT JOIN member_trust t ON t.member = member.id "
             "WHERE ifnull(iif(?, t.trusts, t.shows), 0) < ? ORDER BY member.id",
             (self.phase == "used", self.generation),
         )
         if waiting:
-            names = ", ".join(member["name"] for member in waiting[:_MAX_LISTED_NAMES])
+            names = ", ".join(waiting[:_MAX_LISTED_NAMES])
             raise Conflict("authority-awaited", f"the CA rotation waits for {names}")
         if self.phase == "used":
             tx.execute("UPDATE ca SET phase = 'old' WHERE generation < ?", (self.generation,))

@@ -8,10 +8,15 @@ from girginosvm.core.action import AgentRequest, Command, ListQuery, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.membership.records import (
+    MemberRow,
+    StoredJoinToken,
+)
 from girginosvm.features.membership.responses import TOKEN_LIFETIME_MS, JoinToken, JoinTokenInfo, JoinTokens
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 
 TokenHash = Annotated[str, field("SHA-256, hex.", pattern=r"^[0-9a-f]{64}$", pattern_help="64 hexadecimal digits")]
@@ -24,6 +29,17 @@ _LIST_SQL: Final = (
     "WHEN revoked_at_ms IS NOT NULL THEN 'revoked' WHEN used_by <> '' THEN 'used' "
     "WHEN expires_at_ms <= {now:d} THEN 'expired' ELSE 'active' END AS state FROM join_token"
 )
+
+
+class _ListedToken(Record, frozen=True, kw_only=True):
+    """A row of ``_LIST_SQL``."""
+
+    id: str
+    state: str
+    created_by: str
+    created_at_ms: int
+    expires_at_ms: int
+    used_name: str
 
 
 def id_of(token_hash: str) -> str:
@@ -42,11 +58,12 @@ def resolve(reader: Reader, text: str) -> str | None:
 
 def node_of(reader: Reader, token: str) -> tuple[str, str] | None:
     """Name and state of the member that has joined with the token of this id; None if there is none."""
-    row = reader.one(
-        "SELECT name, state FROM join_token JOIN member ON member.id = used_by WHERE substr(token_hash, 1, ?) = ?",
+    row = reader.load_one(
+        MemberRow,
+        "SELECT member.* FROM join_token JOIN member ON member.id = used_by WHERE substr(token_hash, 1, ?) = ?",
         (ID_DIGITS, token),
     )
-    return (row["name"], row["state"]) if row else None
+    return (row.name, row.state) if row else None
 
 
 @action(
@@ -111,7 +128,7 @@ class ListJoinTokens(ListQuery, frozen=True, kw_only=True):
             "used_by": "used_name",
         }
         sql = _LIST_SQL.format(digits=ID_DIGITS, life=TOKEN_LIFETIME_MS, now=reader.log_time_ms)
-        rows, next_cursor = fetch_page(reader, sql, columns, self)
+        rows, next_cursor = load_page(_ListedToken, reader, sql, columns, self)
         return JoinTokens([_describe_token(row) for row in rows], next_cursor, reader.applied_index)
 
 
@@ -131,26 +148,26 @@ class RevokeJoinToken(Command, frozen=True, kw_only=True):
     token: Annotated[NameOrId, field("ID of the token, from `membership token list`.", resource="join-token")]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = tx.one(
-            "SELECT * FROM join_token WHERE substr(token_hash, 1, ?) = ? ORDER BY token_hash", (ID_DIGITS, self.token)
+        row = tx.load_one(
+            StoredJoinToken,
+            "SELECT * FROM join_token WHERE substr(token_hash, 1, ?) = ? ORDER BY token_hash",
+            (ID_DIGITS, self.token),
         )
         if row is None:
             raise NotFound("join-token-missing", f"join token {self.token} does not exist")
-        if row["revoked_at_ms"] is None:
-            tx.execute(
-                "UPDATE join_token SET revoked_at_ms = ? WHERE token_hash = ?", (tx.log_time_ms, row["token_hash"])
-            )
-            text = event_text("membership.token-revoked", token=self.token, by=row["created_by"])
+        if row.revoked_at_ms is None:
+            tx.execute("UPDATE join_token SET revoked_at_ms = ? WHERE token_hash = ?", (tx.log_time_ms, row.token_hash))
+            text = event_text("membership.token-revoked", token=self.token, by=row.created_by)
             tx.event("membership.token-revoked", "membership", "", text)
         return {"token": self.token}
 
 
-def _describe_token(row: dict[str, Any]) -> JoinTokenInfo:
+def _describe_token(row: _ListedToken) -> JoinTokenInfo:
     return JoinTokenInfo(
-        id=row["id"],
-        state=row["state"],
-        created_by=row["created_by"],
-        created_at=rfc3339(row["created_at_ms"]),
-        expires_at=rfc3339(row["expires_at_ms"]),
-        used_by=row["used_name"],
+        id=row.id,
+        state=row.state,
+        created_by=row.created_by,
+        created_at=rfc3339(row.created_at_ms),
+        expires_at=rfc3339(row.expires_at_ms),
+        used_by=row.used_name,
     )

@@ -52,4 +52,4 @@ def capabilities_by_node(db: Reader | Tx) -> dict[str, NodeCapabilities]:
 
 def idle_huge_bytes(db: Reader | Tx) -> dict[str, int]:
     """The memory in huge pages that no VM uses, by node."""
-    return db.mapping(IDLE_HUGE_PAGES + " ORDER BY c.node") if db.level > 1 else {}
+    return db.mapping(IDLE_HUGE_PAGES + " ORDER BY c.node")

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict, Forbidden, WrongNode
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host.host_types import HostFacts
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.node import legacy
 from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
 from girginosvm.features.node.records import cordons_of, find_node
 from girginosvm.features.node.service import (
@@ -22,6 +23,7 @@ from girginosvm.features.node.service import (
     uncordon,
 )
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 @action(
@@ -201,22 +203,6 @@ class MaintenanceState(msgspec.Struct, frozen=True):
     detail: str
 
 
-def _maintenance_state(tx: Tx, node: str, name: str, *, moves: bool = False) -> MaintenanceState:
-    """Answers are stored, so that of version 1 never changes."""
-    count = tx.value("SELECT vms FROM node_load WHERE node = ?", (node,)) or 0
-    names = tx.column("SELECT name FROM vm WHERE node = ? ORDER BY name, id LIMIT 100", (node,))
-    few_names = ", ".join(names[:5]) + (f" and {count - 5} more" if count > 5 else "")
-    if tx.version > 1:
-        detail = f"the VMs on node {name} are not migrated, and stop when you shut it down: {few_names}"
-        if moves:
-            detail = (
-                f"the running VMs on node {name} move to other nodes; to follow it: girginosvm node evacuation {name}"
-            )
-        return MaintenanceState(node, count, names, detail if count else f"node {name} has no VMs")
-    detail = f"{few_names} stay{'s' if count == 1 else ''} on {name}: machines cannot be moved to another node yet"
-    return MaintenanceState(node, count, names, detail if count else f"no machine is on {name}")
-
-
 @action(
     "POST /v1/nodes/{node}/maintenance",
     cli="node maintenance on",
@@ -240,10 +226,23 @@ class BeginMaintenance(Command, frozen=True, kw_only=True):
         row = get_node(tx, self.node)
         if cordon(tx, self.node, "maintenance"):
             tx.event("node.maintenance-begun", "node", self.node, event_text("node.maintenance-begun", name=row.name))
-        moves = tx.version > 1 and not self.keep_vms and has_other_node(tx, self.node)
-        if tx.version > 1:
-            move_vms_away(tx, self.node, "maintenance", moves=moves)
-        return _maintenance_state(tx, self.node, row.name, moves=moves)
+        count = tx.value("SELECT vms FROM node_load WHERE node = ?", (self.node,)) or 0
+        names = tx.column("SELECT name FROM vm WHERE node = ? ORDER BY name, id LIMIT 100", (self.node,))
+        few_names = ", ".join(names[:5]) + (f" and {count - 5} more" if count > 5 else "")
+        return MaintenanceState(self.node, count, names, self._move_or_leave_vms(tx, row.name, count, few_names))
+
+    @since(version=2, before=legacy.leave_vms)
+    def _move_or_leave_vms(self, tx: Tx, name: str, count: int, few_names: str) -> str:
+        """Decide whether the VMs move to other nodes, and return a sentence that says what happens to them."""
+        moves = not self.keep_vms and has_other_node(tx, self.node)
+        move_vms_away(tx, self.node, "maintenance", moves=moves)
+        if not count:
+            return f"node {name} has no VMs"
+        if moves:
+            return (
+                f"the running VMs on node {name} move to other nodes; to follow it: girginosvm node evacuation {name}"
+            )
+        return f"the VMs on node {name} are not migrated, and stop when you shut it down: {few_names}"
 
 
 @action(

@@ -9,6 +9,7 @@ from girginosvm.core.host import pool_paths
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.storage import legacy
 from girginosvm.features.storage.records import (
     Pool,
     RetainedDisk,
@@ -19,6 +20,7 @@ from girginosvm.features.storage.records import (
 )
 from girginosvm.features.storage.service import get_pool
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # Without a dot or hyphen at the beginning, which LVM allows only in part.
 LvmName = Annotated[
@@ -91,12 +93,8 @@ class AddPool(Command, frozen=True, kw_only=True):
         if {".", ".."} & set(path.split("/")):
             detail = f"invalid path {path}: it must not contain . or .."
             raise Invalid("path-odd", detail, errors=(FieldError("/path", detail),))
-        if tx.version == 1:  # at that time each pool had a directory of its own, and any directory was allowed
-            existing = tx.load_one(Pool, "SELECT * FROM pool WHERE name = ? OR path = ? ORDER BY id", (self.name, path))
-        else:
-            if tx.actor.kind != "node":  # a node that joins imports the pools of its VMs, wherever they are
-                self.check_path()
-            existing = find_pool_by_name(tx, self.name)
+        self._require_allowed_path(tx)
+        existing = self._find_conflicting_pool(tx)
         if existing is not None:
             raise Conflict("pool-exists", f"storage pool {existing.name} already exists, at {existing.path}")
         pool = tx.new_id()
@@ -110,6 +108,15 @@ class AddPool(Command, frozen=True, kw_only=True):
         )
         tx.event("pool.added", "pool", pool, event_text("pool.added", name=self.name, path=path))
         return {"pool": pool}
+
+    @since(version=2)
+    def _require_allowed_path(self, tx: Tx) -> None:
+        if tx.actor.kind != "node":  # a node that joins imports the pools of its VMs, wherever they are
+            self.check_path()
+
+    @since(version=2, before=legacy.find_conflicting_pool)
+    def _find_conflicting_pool(self, tx: Tx) -> Pool | None:
+        return find_pool_by_name(tx, self.name)
 
     def check_path(self) -> None:
         """Raise Invalid ``path-reserved`` for directories of the operating system and of girginosvm."""
@@ -182,8 +189,12 @@ class ForgetDisk(Command, frozen=True, kw_only=True):
         row = _get_retained_disk(tx, self.disk)
         tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
         tx.event("disk.forgotten", "disk", self.disk, event_text("disk.forgotten", path=row.path, name=row.vm_name))
-        result = {"disk": self.disk, "path": row.path}
-        return result if tx.version == 1 else {**result, "node": nodes.node_name(tx, row.node), "file": "kept"}
+        return _describe_forgotten_disk(tx, row)
+
+
+@since(version=2, before=legacy.describe_forgotten_disk)
+def _describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:
+    return {"disk": disk.id, "path": disk.path, "node": nodes.node_name(tx, disk.node), "file": "kept"}
 
 
 @action(

@@ -70,8 +70,8 @@ class StorageReconciler:
         `virt-install --import`, is not deleted. Returns false while a VM is still defined with a disk it has lost."""
 
         def disks_to_delete(reader: Reader) -> list[RetainedDisk]:
-            sql = "SELECT * FROM disk_kept WHERE node = ? AND deleting ORDER BY id"
-            return reader.load(RetainedDisk, sql, (self._context.node,)) if reader.level > 1 else []
+            sql = "SELECT * FROM disk_kept WHERE node = ? ORDER BY id"  # level 1 has no column `deleting`
+            return [disk for disk in reader.load(RetainedDisk, sql, (self._context.node,)) if disk.deleting]
 
         rows: list[RetainedDisk] = await self._context.read(disks_to_delete)
         if not rows:

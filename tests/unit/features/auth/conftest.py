@@ -17,7 +17,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.api.authentication import AuthService
 from girginosvm.features.auth import commands, responses, sessions
-from girginosvm.features.auth.service import Account
+from girginosvm.features.auth.records import Account
 from girginosvm.http.backend import Caller, Result
 from tests.support.feature_engine import Engine
 

@@ -1,0 +1,23 @@
+"""What version 1 of the storage commands does differently. Old log entries must give the same rows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from girginosvm.features.storage.records import Pool, RetainedDisk
+from girginosvm.state.tx import Tx
+
+if TYPE_CHECKING:
+    from girginosvm.features.storage.commands import AddPool
+
+
+def find_conflicting_pool(command: AddPool, tx: Tx) -> Pool | None:
+    """Return a pool with the same name or the same path: each pool needs a directory of its own."""
+    return tx.load_one(
+        Pool, "SELECT * FROM pool WHERE name = ? OR path = ? ORDER BY id", (command.name, command.location())
+    )
+
+
+def describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:
+    """Return the answer of ``ForgetDisk`` without the node of the disk."""
+    return {"disk": disk.id, "path": disk.path}

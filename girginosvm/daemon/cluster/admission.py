@@ -18,6 +18,7 @@ from girginosvm.features.context import ReadFn
 from girginosvm.features.join import conflicts as join_conflicts
 from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.membership import join_tokens, requests, responses, service
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
@@ -93,7 +94,7 @@ class AdmissionHandler:
         addresses, token_hash = await self._get_addresses(), hash_token(request.token)
         service.check_reachable(request.address, request.api)
 
-        def find_conflicts(reader: Reader) -> tuple[tuple[service.MemberRow, ...], tuple[str, ...]]:
+        def find_conflicts(reader: Reader) -> tuple[tuple[MemberRow, ...], tuple[str, ...]]:
             now_ms = self._log_clock.now_ms(reader.log_time_ms)
             service.check_token(reader, token_hash, request.member, now_ms)
             service.check_token_still_valid(reader, token_hash)

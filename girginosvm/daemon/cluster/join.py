@@ -20,6 +20,7 @@ from girginosvm.daemon.cluster.join_token import ca_fingerprint
 from girginosvm.daemon.cluster.node_import import build_import_plan, node_inventory
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import requests, responses, service
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http import client
 from girginosvm.http.backend import Result
@@ -71,7 +72,7 @@ class JoinHandler:
         ``removed``: its own cluster has removed this node, or cannot be found any more. ``may_switch_cluster``: the
         node is removed, or its cluster was split by a recovery.
         """
-        rows: tuple[service.MemberRow, ...] = await self._query_database(service.members)
+        rows: tuple[MemberRow, ...] = await self._query_database(service.members)
         others = [row.name for row in rows if row.id != addresses.member]
         if others and not may_switch_cluster:
             raise Conflict(

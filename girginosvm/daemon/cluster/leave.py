@@ -28,6 +28,7 @@ from girginosvm.features.membership import (
     service,
 )
 from girginosvm.features.membership.cluster_view import ClusterView
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.http.backend import Result
@@ -97,7 +98,7 @@ class LeaveHandler:
             raise
 
     async def _run_leave(
-        self, rows: tuple[service.MemberRow, ...], actor: Actor, retained: bytes, *, was_removed: bool
+        self, rows: tuple[MemberRow, ...], actor: Actor, retained: bytes, *, was_removed: bool
     ) -> Result:
         """Leave. ``retained``: the import plan with the disks that stay on the node."""
         state_swap.check_swappable(self._config.path())
@@ -121,7 +122,7 @@ class LeaveHandler:
             )
         )
 
-    async def _transfer_leadership(self, rows: tuple[service.MemberRow, ...]) -> None:
+    async def _transfer_leadership(self, rows: tuple[MemberRow, ...]) -> None:
         """Wait until another member leads. Raises Unavailable ``leads-still`` if none takes over in time.
 
         If leadership comes back after a transfer, the node leaves as the leader: the other member is leaving too, and
@@ -158,7 +159,7 @@ class LeaveHandler:
         finally:
             proposal.cancel()
 
-    async def _wait_until_non_voter(self, rows: tuple[service.MemberRow, ...]) -> None:
+    async def _wait_until_non_voter(self, rows: tuple[MemberRow, ...]) -> None:
         """Keep running while this node votes: the others need its vote, even to take it away."""
         for _ in range(_MAX_VOTE_CHECKS):
             status = await self._client.status()

@@ -16,7 +16,7 @@ from girginosvm.daemon.cluster.snapshot import ClusterSnapshot, is_isolated_obse
 from girginosvm.features.diagnostics.messages import CheckMessage
 from girginosvm.features.diagnostics.responses import ManualStep, Quorum, QuorumMember
 from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.service import MemberRow
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.raft.status import Status
 
 _CONNECT_TIMEOUT_S: Final = 1.0

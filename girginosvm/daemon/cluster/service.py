@@ -30,6 +30,7 @@ from girginosvm.daemon.cluster.snapshot import (
 from girginosvm.daemon.cluster.status import ReleaseOverview, build_membership
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import join_tokens, requests, responses, service
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node import service as nodes
 from girginosvm.http import client as http_client
 from girginosvm.http.backend import Caller, Result
@@ -251,7 +252,7 @@ class MembershipService:
     async def snapshot(self) -> ClusterSnapshot:
         """This node's addresses, the member rows, and the status of its Raft process."""
         addresses = await self.addresses()
-        rows: tuple[service.MemberRow, ...] = await self._query_database(service.members)
+        rows: tuple[MemberRow, ...] = await self._query_database(service.members)
         status: Status | None = None
         raft_error = ""
         try:
@@ -282,7 +283,7 @@ class MembershipService:
         After a removal they use a CA that this node does not know, so their answers are not authenticated. They are
         requested again each time, and before any decision. Without an answer, the last result stays.
         """
-        rows: tuple[service.MemberRow, ...] = await self._query_database(service.members)
+        rows: tuple[MemberRow, ...] = await self._query_database(service.members)
         others = [row for row in rows if row.id != self._identity.member and row.api]
         answers = await asyncio.gather(*(fetch_member_state(row.api, self._identity.member) for row in others))
         if not any(answers):

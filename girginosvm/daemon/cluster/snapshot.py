@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.daemon.cluster.identity import NodeAddresses
 from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.service import MemberRow
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.raft.status import Status, has_leader, responsive_members
 
 

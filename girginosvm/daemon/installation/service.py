@@ -46,8 +46,9 @@ from girginosvm.features.installation import requests
 from girginosvm.features.installation.commands import ReportInstallation
 from girginosvm.features.installation.responses import HostKey, Installation, Installations
 from girginosvm.features.membership import join_tokens
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.membership.responses import JoinToken
-from girginosvm.features.membership.service import MemberRow, members
+from girginosvm.features.membership.service import members
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader

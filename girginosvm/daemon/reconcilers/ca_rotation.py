@@ -21,6 +21,7 @@ from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import plan, service
 from girginosvm.features.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust
+from girginosvm.features.membership.records import Ca, CaTrust
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.http.certificates.tls import CertificateStore, create_ca
 from girginosvm.raft.status import Status
@@ -109,7 +110,7 @@ class CaRotationReconciler:
             cluster_key=self._keyring.encrypt(cluster_key),
         )
 
-    def _install(self, cas: tuple[service.Ca, ...], signing_ca: service.Ca) -> bool:
+    def _install(self, cas: tuple[Ca, ...], signing_ca: Ca) -> bool:
         """Install cluster keys and CAs. Returns whether the CAs have changed.
 
         The cluster keys come first: a CA's key is encrypted with the cluster key that was offered with it.
@@ -124,7 +125,7 @@ class CaRotationReconciler:
             self._keyring.decrypt(signing_ca.sealed_key), [signing_ca.certificate, *others]
         )
 
-    async def _report(self, cas: tuple[service.Ca, ...], trusts: tuple[service.CaTrust, ...]) -> None:
+    async def _report(self, cas: tuple[Ca, ...], trusts: tuple[CaTrust, ...]) -> None:
         """Report the newest CA that this node trusts, and the one that signed its certificate."""
         own_trust = next((trust for trust in trusts if trust.member == self._node), None)
         if own_trust is None:  # this node has no member row yet, or was removed

@@ -17,6 +17,7 @@ from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import leader_preference, plan, service, voters
 from girginosvm.features.membership.ca_rotation import StoreCa
 from girginosvm.features.membership.commands import ReportMember
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.work_queue import WorkQueue
@@ -92,7 +93,7 @@ class MembershipReconciler:
             await self._membership.check_if_removed()
         return not has_contact
 
-    async def _update_election_rank(self, status: Status, rows: tuple[service.MemberRow, ...]) -> None:
+    async def _update_election_rank(self, status: Status, rows: tuple[MemberRow, ...]) -> None:
         """Apply the operators' leader preference to this node's elections."""
         rank = leader_preference.election_rank(rows, status.member)
         if status.members and status.election_rank != rank:
@@ -109,9 +110,9 @@ class MembershipReconciler:
         for node in plan.reachability_changes(domains.keys(), unreachable, silent_ms):
             await self._propose(ReportReachability(node=node, away=node not in unreachable))
 
-    async def _publish_own_row(self, addresses: NodeAddresses, rows: tuple[service.MemberRow, ...]) -> None:
+    async def _publish_own_row(self, addresses: NodeAddresses, rows: tuple[MemberRow, ...]) -> None:
         own_row = next((row for row in rows if row.id == addresses.member), None)
-        desired = service.MemberRow(
+        desired = MemberRow(
             addresses.member,
             addresses.name,
             addresses.raft,
@@ -143,7 +144,7 @@ class MembershipReconciler:
     async def _reconcile_raft_members(
         self,
         addresses: NodeAddresses,
-        rows: tuple[service.MemberRow, ...],
+        rows: tuple[MemberRow, ...],
         removed: frozenset[str],
         domains: dict[str, str],
     ) -> float | None:

@@ -13,6 +13,7 @@ from typing import Final
 from girginosvm.daemon.cluster.service import MembershipService, fetch_member_state
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import service
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node import service as nodes
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.raft.ipc.client import RaftClient
@@ -37,7 +38,7 @@ class SplitClusterDetector:
         """Run one pass."""
         status = await self._client.status()
         unreachable = await self._unreachable_members(status)
-        rows: tuple[service.MemberRow, ...] = await self._query_database(service.members) if unreachable else ()
+        rows: tuple[MemberRow, ...] = await self._query_database(service.members) if unreachable else ()
         candidates = [row for row in rows if row.id in unreachable and row.api]
         states = await asyncio.gather(
             *(fetch_member_state(row.api, status.member, timeout_s=_MEMBER_TIMEOUT_S) for row in candidates)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Set
 
 import msgspec
 
-from girginosvm.features.membership.service import MemberRow
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
 
 

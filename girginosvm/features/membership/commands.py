@@ -12,9 +12,12 @@ from girginosvm.core.errors import Conflict, Forbidden, NotFound, SafetyCheckFai
 from girginosvm.core.fields import Name, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.membership import leader_preference, service
+from girginosvm.features.membership.records import (
+    MemberRow,
+    find_member,
+)
 from girginosvm.features.membership.responses import DrainResult, LeaderPreferenceResult
 from girginosvm.features.node import service as nodes
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 MemberId = Annotated[str, field("Member ID of the node.", min_length=36, max_length=36)]
@@ -31,6 +34,11 @@ NodeRef = Annotated[str, field("Node. Default: the connected node.", resource="m
 Release = Annotated[str, field("Release that the node runs.", max_length=64)]
 Level = Annotated[int, field("Highest feature level that the node supports.", ge=1, le=1_000_000)]
 Answer = dict[str, Any]
+
+
+class _StoredMember(MemberRow, frozen=True, kw_only=True):
+    created_index: int
+    at_ms: int
 
 
 @action(
@@ -57,31 +65,31 @@ class ReportMember(Command, frozen=True, kw_only=True):
         nodes.reject_stale_report(tx, self.member, "member", self.sequence)
         if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (self.member,)):
             raise Forbidden("member-gone", f"node {self.name} was removed from this cluster")
-        row = tx.one("SELECT * FROM member WHERE id = ?", (self.member,))
-        other = tx.one(
+        row = tx.load_one(_StoredMember, "SELECT * FROM member WHERE id = ?", (self.member,))
+        other = tx.value(
             "SELECT name FROM member WHERE id <> ? AND (name = ? OR address = ?) ORDER BY id",
             (self.member, self.name, self.address),
         )
         if other is not None:
             raise Conflict(
                 "member-same",
-                f"node {other['name']} of the cluster already has the name {self.name} or the address {self.address}",
+                f"node {other} of the cluster already has the name {self.name} or the address {self.address}",
             )
         tx.execute("DELETE FROM member WHERE id = ?", (self.member,))
         tx.insert(
             "member",
             id=self.member,
-            created_index=row["created_index"] if row else tx.index,
+            created_index=row.created_index if row else tx.index,
             name=self.name,
             address=self.address,
             api=self.api,
             state="member",
             witness=int(self.witness),
-            at_ms=row["at_ms"] if row else tx.log_time_ms,
-            drained=row["drained"] if row else 0,
-            lead=row["lead"] if row else "",
+            at_ms=row.at_ms if row else tx.log_time_ms,
+            drained=int(row.drained) if row else 0,
+            lead=row.lead if row else "",
         )
-        if row is None or row["state"] == "joining":
+        if row is None or row.state == "joining":
             tx.event("membership.joined", "membership", self.member, event_text("membership.joined", name=self.name))
         return {"member": self.member}
 
@@ -111,16 +119,15 @@ class DrainMember(Command, frozen=True, kw_only=True):
         if not tx.one("SELECT 1 FROM member WHERE id <> ? AND drained = 0 AND state = 'member' LIMIT 1", (self.node,)):
             raise SafetyCheckFailed(
                 "last-member",
-                f"cannot drain node {row['name']}: no other node is left that could take over its vote",
+                f"cannot drain node {row.name}: no other node is left that could take over its vote",
                 hint="girginosvm membership undrain NODE, for a drained node that keeps running",
             )
-        if not row["drained"]:
+        if not row.drained:
             tx.execute("UPDATE member SET drained = 1 WHERE id = ?", (self.node,))
             nodes.cordon(tx, self.node, "drain")
-            tx.event("membership.drained", "membership", self.node, event_text("membership.drained", name=row["name"]))
-        if tx.version > 1:
-            nodes.move_vms_away(tx, self.node, "drain", moves=not self.keep_vms)
-        return DrainResult(row["name"], nodes.vm_names_on(tx, self.node))
+            tx.event("membership.drained", "membership", self.node, event_text("membership.drained", name=row.name))
+        nodes.move_vms_away(tx, self.node, "drain", moves=not self.keep_vms)
+        return DrainResult(row.name, nodes.vm_names_on(tx, self.node))
 
 
 @action(
@@ -140,13 +147,11 @@ class UndrainMember(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> DrainResult:
         row = _select_member(tx, self.node)
-        if row["drained"]:
+        if row.drained:
             tx.execute("UPDATE member SET drained = 0 WHERE id = ?", (self.node,))
             nodes.uncordon(tx, self.node, "drain")
-            tx.event(
-                "membership.undrained", "membership", self.node, event_text("membership.undrained", name=row["name"])
-            )
-        return DrainResult(row["name"], nodes.vm_names_on(tx, self.node))
+            tx.event("membership.undrained", "membership", self.node, event_text("membership.undrained", name=row.name))
+        return DrainResult(row.name, nodes.vm_names_on(tx, self.node))
 
 
 @action(
@@ -172,15 +177,15 @@ class SetLeaderPreference(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> LeaderPreferenceResult:
         row = _select_member(tx, self.node)
-        if row["lead"] != self.order:
+        if row.lead != self.order:
             tx.execute("UPDATE member SET lead = ? WHERE id = ?", (self.order, self.node))
-            text = event_text(f"membership.lead.{self.order}", name=row["name"])
+            text = event_text(f"membership.lead.{self.order}", name=row.name)
             tx.event("membership.lead", "membership", self.node, text)
-        return LeaderPreferenceResult(row["name"], self.order)
+        return LeaderPreferenceResult(row.name, self.order)
 
 
-def _select_member(tx: Tx, member: str) -> Row:
-    row = tx.one("SELECT * FROM member WHERE id = ?", (member,))
+def _select_member(tx: Tx, member: str) -> MemberRow:
+    row = find_member(tx, member)
     if row is None:
         raise NotFound("member-missing", f"node {member} is not a member of the cluster")
     return row

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Set
 from typing import Final, Literal
 
 from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.service import MemberRow
+from girginosvm.features.membership.records import MemberRow
 
 LeaderPreference = Literal["first", "any", "last"]
 _RANKS: Final[Mapping[str, int]] = {"first": 0, "any": 1, "last": 2}

@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.features.membership import leader_preference
 from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.service import Ca, CaTrust, MemberRow
+from girginosvm.features.membership.records import Ca, CaTrust, MemberRow
 from girginosvm.features.membership.voters import (
     REPLACE_AFTER_MS,
     Demote,

@@ -3,48 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Literal
+from typing import Final
 
 import msgspec
 
 from girginosvm.core.errors import Invalid, Unauthenticated, Unavailable
 from girginosvm.core.parsing.host_port import is_host_port, unreachable_reason
+from girginosvm.features.membership.records import (
+    Ca,
+    CaTrust,
+    MemberRow,
+    StoredJoinToken,
+    find_former_member,
+    find_join_token,
+    find_member,
+    find_member_by_name,
+)
 from girginosvm.features.node import service as nodes
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 LOST_IN_RECOVERY: Final = "the cluster was recovered without it"  # the reason of such a removal, as it is stored
 
 
-class MemberRow(msgspec.Struct, frozen=True):
-    """A member as the database has it."""
-
-    id: str
-    name: str
-    address: str
-    api: str
-    state: str
-    witness: bool
-    drained: bool = False
-    lead: Literal["", "first", "any", "last"] = ""  # the operators' leader preference; "" if none is set
-
-
 def members(reader: Reader) -> tuple[MemberRow, ...]:
     """All members in order of name, also those that were admitted and have not started yet."""
-    rows = reader.all("SELECT id, name, address, api, state, witness, drained, lead FROM member ORDER BY name")
-    return tuple(
-        MemberRow(
-            row["id"],
-            row["name"],
-            row["address"],
-            row["api"],
-            row["state"],
-            bool(row["witness"]),
-            bool(row["drained"]),
-            row["lead"],
-        )
-        for row in rows
-    )
+    return tuple(reader.load(MemberRow, "SELECT * FROM member ORDER BY name"))
 
 
 MEMBER_NAMES: Final = "SELECT id, name FROM member"
@@ -52,20 +37,19 @@ MEMBER_NAMES: Final = "SELECT id, name FROM member"
 
 def resolve(reader: Reader, text: str) -> str | None:
     """A member's id, by name or id; also of a lost member while the cluster still has its node."""
-    row = reader.one("SELECT id FROM member WHERE id = ? OR name = ?", (text, text))
-    row = row or reader.one(
+    member: str | None = reader.value("SELECT id FROM member WHERE id = ? OR name = ?", (text, text))
+    return member or reader.value(
         "SELECT node.id FROM node JOIN member_gone ON member_gone.id = node.id WHERE node.id = ? OR node.name = ?",
         (text, text),
     )
-    return row["id"] if row else None
 
 
 def removed_ids(reader: Reader) -> frozenset[str]:
     """Ids of all members that left or were removed."""
-    return frozenset(row["id"] for row in reader.all("SELECT id FROM member_gone ORDER BY id"))
+    return frozenset(reader.column("SELECT id FROM member_gone ORDER BY id"))
 
 
-def membership_of(db: Reader | Tx, member: str) -> str:
+def membership_of(db: Database, member: str) -> str:
     """``member`` (also one that was admitted and has not started yet), ``gone`` (removed), or ``unknown``."""
     if db.one("SELECT 1 FROM member WHERE id = ?", (member,)):
         return "member"
@@ -79,13 +63,13 @@ def deletes_node(state: Reader, snapshot: Reader, node: str) -> bool:
 
 def removal_reason(reader: Reader, member: str) -> str:
     """Why a member was removed; empty for a present member and an unknown one."""
-    row = reader.one("SELECT reason FROM member_gone WHERE id = ?", (member,))
-    return str(row["reason"]) if row else ""
+    former = find_former_member(reader, member)
+    return former.reason if former else ""
 
 
 def remove_member(tx: Tx, member: str, name: str, reason: str) -> None:
     """Remove a member. Its id can never be a member again."""
-    row = tx.one("SELECT lead FROM member WHERE id = ?", (member,))
+    row = find_member(tx, member)
     tx.execute("DELETE FROM member WHERE id = ?", (member,))
     tx.execute("DELETE FROM member_trust WHERE member = ?", (member,))
     nodes.delete_release(tx, member)
@@ -96,7 +80,7 @@ def remove_member(tx: Tx, member: str, name: str, reason: str) -> None:
         name=name,
         reason=reason,
         at_ms=tx.log_time_ms,
-        lead=row["lead"] if row else "",
+        lead=row.lead if row else "",
     )
 
 
@@ -105,40 +89,30 @@ def mark_lost(tx: Tx, member: str, names: Mapping[str, str]) -> None:
 
     ``names``: names by id, for members that Raft knows and that have no row yet.
     """
-    if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (member,)):
+    if find_former_member(tx, member):
         return
-    row = tx.one("SELECT name FROM member WHERE id = ?", (member,))
-    remove_member(tx, member, row["name"] if row else names.get(member, member), LOST_IN_RECOVERY)
+    row = find_member(tx, member)
+    remove_member(tx, member, row.name if row else names.get(member, member), LOST_IN_RECOVERY)
 
 
 def previous_leader_preference(tx: Tx, *members: str) -> str:
     """The leader preference of a host that returns, from its former member ids; "" if none was set."""
     for member in members:
-        row = tx.one("SELECT lead FROM member_gone WHERE id = ?", (member,))
-        if row is not None and row["lead"]:
-            return str(row["lead"])
+        former = find_former_member(tx, member)
+        if former is not None and former.lead:
+            return former.lead
     return ""
 
 
 def api_address_of(reader: Reader, member: str) -> str:
     """The API address of a member (IP:port). Raises Unavailable ``node-unreachable`` if it has not reported one."""
-    row = reader.one("SELECT api FROM member WHERE id = ?", (member,))
-    if row is None or not row["api"]:
+    row = find_member(reader, member)
+    if row is None or not row.api:
         raise Unavailable("node-unreachable", f"node {member} has not reported its address yet", retry_after_s=2)
-    return str(row["api"])
+    return row.api
 
 
-class Ca(msgspec.Struct, frozen=True):
-    """One of the cluster's CAs. Its keys are encrypted; decrypted, they are PEM and base64."""
-
-    generation: int
-    certificate: str
-    sealed_key: str
-    sealed_cluster_key: str
-    phase: str  # offered, used, old
-
-
-def needs_ca_rotation(db: Reader | Tx) -> bool:
+def needs_ca_rotation(db: Database) -> bool:
     """A removed node knows the key of the newest CA."""
     return bool(
         db.one("SELECT 1 FROM member_gone WHERE created_index > (SELECT ifnull(max(born_index), 0) FROM ca) LIMIT 1")
@@ -154,63 +128,53 @@ class OldKeys(msgspec.Struct, frozen=True):
 
 def old_keys(reader: Reader) -> OldKeys:
     """The removed nodes that a CA rotation has not locked out yet."""
-    removed = reader.all(
+    removed = reader.column(
         "SELECT name FROM member_gone WHERE created_index > (SELECT min(born_index) FROM ca) ORDER BY name, id"
     )
     if not removed:
         return OldKeys()
     # Older CAs are accepted until every member trusts the newest one, and then until no member uses an older one.
-    waits = reader.all(
+    waits = reader.column(
         "SELECT member.name FROM member LEFT JOIN member_trust t ON t.member = member.id "
         "JOIN ca ON ca.generation = (SELECT max(generation) FROM ca) "
         "WHERE iif(ca.phase = 'offered', ifnull(t.trusts, 0), ifnull(t.shows, 0)) < ca.generation ORDER BY member.name"
     )
-    return OldKeys(tuple(row["name"] for row in removed), tuple(row["name"] for row in waits))
+    return OldKeys(tuple(removed), tuple(waits))
 
 
 def removed_since(reader: Reader, index: int) -> tuple[str, ...]:
     """The nodes that were removed after a log entry and have not returned: they know every secret of that time."""
-    rows = reader.all(
+    names = reader.column(
         "SELECT DISTINCT name FROM member_gone WHERE created_index > ? AND name NOT IN (SELECT name FROM member) "
         "ORDER BY name",
         (index,),
     )
-    return tuple(row["name"] for row in rows)
-
-
-class CaTrust(msgspec.Struct, frozen=True):
-    """The generations of the CAs that a member uses; 0 before it has reported them."""
-
-    member: str
-    trusts: int  # the newest one that it trusts
-    shows: int  # the one that signed its certificate
+    return tuple(names)
 
 
 def list_cas(reader: Reader) -> tuple[Ca, ...]:
     """All CAs, the oldest first; empty before the first one was stored."""
-    rows = reader.all(
-        "SELECT generation, certificate, sealed_key, sealed_cluster_key, phase FROM ca ORDER BY generation"
-    )
-    return tuple(Ca(**row) for row in rows)
+    return tuple(reader.load(Ca, "SELECT * FROM ca ORDER BY generation"))
 
 
 def list_ca_trusts(reader: Reader) -> tuple[CaTrust, ...]:
     """The CAs that each member uses, in order of member id."""
-    rows = reader.all(
+    trusts = reader.load(
+        CaTrust,
         "SELECT member.id AS member, ifnull(t.trusts, 0) AS trusts, ifnull(t.shows, 0) AS shows FROM member "
-        "LEFT JOIN member_trust t ON t.member = member.id ORDER BY member.id"
+        "LEFT JOIN member_trust t ON t.member = member.id ORDER BY member.id",
     )
-    return tuple(CaTrust(**row) for row in rows)
+    return tuple(trusts)
 
 
-def check_token(db: Reader | Tx, token_hash: str, member: str, now_ms: int) -> None:
+def check_token(db: Database, token_hash: str, member: str, now_ms: int) -> None:
     """Raise Unauthenticated ``join-token`` unless the token is unused and valid, or ``member`` itself has used it.
 
     The latter is a retry after an interrupted request. The error is the same for unknown, expired, revoked and used
     tokens.
     """
-    row = db.one("SELECT * FROM join_token WHERE token_hash = ? AND revoked_at_ms IS NULL", (token_hash,))
-    if row is None or row["used_by"] not in ("", member) or (not row["used_by"] and row["expires_at_ms"] <= now_ms):
+    token = _get_unrevoked_token(db, token_hash)
+    if token.used_by not in ("", member) or (not token.used_by and token.expires_at_ms <= now_ms):
         raise _invalid_token_error()
 
 
@@ -225,12 +189,9 @@ def check_token_still_valid(reader: Reader, token_hash: str) -> None:
     Until then the node may repeat its request, in case the answer was lost. The answer has the cluster's keys: later,
     anyone who finds the token and knows the member id could request them.
     """
-    row = reader.one(
-        "SELECT expires_at_ms, state FROM join_token LEFT JOIN member ON id = used_by WHERE token_hash = ? "
-        "AND revoked_at_ms IS NULL",
-        (token_hash,),
-    )
-    if row is None or row["state"] == "member" or row["expires_at_ms"] <= reader.log_time_ms:
+    token = _get_unrevoked_token(reader, token_hash)
+    admitted = find_member(reader, token.used_by)
+    if (admitted is not None and admitted.state == "member") or token.expires_at_ms <= reader.log_time_ms:
         raise _invalid_token_error()
 
 
@@ -247,6 +208,13 @@ def is_called(tx: Tx, name: str) -> bool:
     return tx.one("SELECT 1 FROM member WHERE name = ?", (name,)) is not None
 
 
+def _get_unrevoked_token(db: Database, token_hash: str) -> StoredJoinToken:
+    token = find_join_token(db, token_hash)
+    if token is None or token.revoked_at_ms is not None:
+        raise _invalid_token_error()
+    return token
+
+
 def _invalid_token_error() -> Unauthenticated:
     return Unauthenticated(
         "join-token",
@@ -255,22 +223,21 @@ def _invalid_token_error() -> Unauthenticated:
     )
 
 
-def abandoned_join(db: Reader | Tx, name: str, address: str) -> str:
+def abandoned_join(db: Database, name: str, address: str) -> str:
     """The member id under which this node was admitted before without ever starting; empty if there is none.
 
     Its join was interrupted, and it joins again under another id.
     """
-    row = db.one("SELECT id FROM member WHERE name = ? AND address = ? AND state = 'joining'", (name, address))
-    return row["id"] if row else ""
+    member = find_member_by_name(db, name)
+    return member.id if member and (member.address, member.state) == (address, "joining") else ""
 
 
-def lost_node_named(db: Reader | Tx, name: str) -> str:
+def lost_node_named(db: Database, name: str) -> str:
     """The id of a lost member whose node the cluster still has; empty if there is none.
 
     A recovery declared it lost, and no operator has removed it yet.
     """
-    row = db.one("SELECT node.id FROM node JOIN member_gone ON member_gone.id = node.id WHERE node.name = ?", (name,))
-    return row["id"] if row else ""
+    return db.value("SELECT id FROM node JOIN member_gone USING (id) WHERE node.name = ?", (name,)) or ""
 
 
 def check_addresses(*addresses: str) -> None:

@@ -35,6 +35,7 @@ from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _TEXT_LIST = msgspec.json.Decoder(tuple[str, ...])
 # A condition on a row of ``node``: the leader cannot reach the node, or its heartbeats are missing. A single node sends
@@ -189,6 +190,7 @@ def has_other_node(tx: Tx, node: str) -> bool:
     return row is not None
 
 
+@since(version=2)
 def move_vms_away(tx: Tx, node: str, holder: str, *, moves: bool) -> None:
     """Set whether the running VMs of a node move to other nodes as long as ``holder`` has it cordoned."""
     tx.execute("UPDATE node_cordon SET moves_vms = ? WHERE node = ? AND holder = ?", (int(moves), node, holder))

@@ -11,7 +11,7 @@ from girginosvm.daemon.cluster.quorum import build_quorum
 from girginosvm.features.diagnostics.cluster_checks import check_raft
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.responses import Quorum
-from girginosvm.features.membership.service import MemberRow
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.raft.status import PEER_TIMEOUT_MS, Status
 from tests.support.cluster_status import FOLLOWER, ISOLATED, LEADER, ROWS, SINGLE_NODE, snapshot
 

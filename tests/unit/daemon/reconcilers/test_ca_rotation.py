@@ -19,7 +19,7 @@ from girginosvm.daemon.agent.controllers import Controller
 from girginosvm.daemon.reconcilers.ca_rotation import CaRotationReconciler
 from girginosvm.daemon.secrets import load_keyring
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
-from girginosvm.features.membership.service import Ca, CaTrust
+from girginosvm.features.membership.records import Ca, CaTrust
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.http.certificates.tls import CertificateStore, create_ca
 

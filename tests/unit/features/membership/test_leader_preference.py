@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from girginosvm.features.membership import leader_preference, plan
 from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.service import MemberRow
+from girginosvm.features.membership.records import MemberRow
 
 NAMES = ("n1", "n2", "n3")
 Rows = tuple[MemberRow, ...]

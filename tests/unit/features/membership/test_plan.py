@@ -7,7 +7,7 @@ import pytest
 
 from girginosvm.features.membership import plan, voters
 from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.service import Ca, CaTrust, MemberRow
+from girginosvm.features.membership.records import Ca, CaTrust, MemberRow
 
 N1, N2, N3 = (
     MemberRow(f"m{n}", f"n{n}", f"192.0.2.{n}:1995", f"192.0.2.{n}:1996", "member", witness=False) for n in "123"

@@ -13,8 +13,8 @@ from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.membership import removal_preview, responses
 from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.membership.commands import DrainMember
+from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.membership.service import MemberRow
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import Engine

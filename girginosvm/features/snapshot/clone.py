@@ -24,6 +24,7 @@ from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Disk, Nic, Vm, disks_of, nics_of
 from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
+from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
 
 
@@ -145,5 +146,5 @@ class CloneVm(Command, frozen=True, kw_only=True):
         firewalls.copy_policy(tx, self.vm, clone)
         kept = VmOptions(limits=options.limits, plan=options.plan, secure_boot=options.secure_boot, tpm=options.tpm)
         store_options(tx, clone, kept)
-        processors.store_settings(tx, clone, processor)
         pinnings.book(tx, clone, source.node, demand)
+        row_copies.clone_rows(tx, self.vm, clone)

@@ -104,8 +104,9 @@ function showPage() {
 // It is a page like any other, so going elsewhere or signing out ends it, and a late module shows nothing.
 function loadingPage(name, module) {
   const title = t(`place.${name}`);
-  const heading = h("div", { class: "head pad-in" }, h("h1", {}, title));
-  return { ...modulePlaceholder(module, heading, showPage), crumbs: () => [[title, to(name)]] };
+  const heading = h("div", { class: "head" }, h("h1", { class: "same" }, title));
+  const { element, end } = modulePlaceholder(module, heading, showPage);
+  return { element: h("div", { class: "page" }, element), end, crumbs: () => [[title, to(name)]] };
 }
 
 // In the sidebar, the top bar and the window's title.

@@ -1,4 +1,4 @@
-"""Lists of users and tokens, without their hashes."""
+"""These queries list users and API tokens, without their hashes."""
 
 from __future__ import annotations
 

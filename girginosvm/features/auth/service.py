@@ -1,4 +1,4 @@
-"""Accounts, token owners and sessions, for other features and the daemon."""
+"""Other features and the daemon use these functions to check sign-ins, and to read and set up accounts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Limits on sign-in attempts.
+"""Counts sign-in attempts, and limits them so that passwords cannot be guessed.
 
 There are three counters, each over the last 15 minutes: per account and source, per source, and per account. The first
 one locks the account for that source. The other two only slow attempts down, because many users share a source, and

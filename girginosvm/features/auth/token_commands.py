@@ -1,4 +1,4 @@
-"""API tokens: creating, recording and revoking them. The log holds only their SHA-256 hashes."""
+"""These commands create, record and revoke API tokens. The log holds only their SHA-256 hashes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which user a token belongs to, also through other tokens.
+"""Finds the tokens that belong to a user, also through other tokens.
 
 Disabling a user revokes the tokens that the user created, and none of these may enable the user again.
 """

@@ -28,7 +28,10 @@ class TokenOwner(Record, frozen=True):
 
 
 def digest(text: str) -> str:
-    """Return the SHA-256 of a text in hex. Enough for a token (256 random bits), and to identify a password hash."""
+    """Return the SHA-256 of a text in hex.
+
+    A fast hash is enough for a token, which has 256 random bits, and to identify a password hash.
+    """
     return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()
 
 

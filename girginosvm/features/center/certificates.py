@@ -1,4 +1,4 @@
-"""The stored certificate of the centers, which hosts it covers, and when a new one is to be ordered."""
+"""Loads the certificate of the centers, and decides which hosts it covers and when a new one is ordered."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class CenterCertificate(Record, frozen=True, kw_only=True):
 
     @property
     def renewal_ms(self) -> int:
-        """When the cluster renews it: after two thirds of its validity."""
+        """The time at which the cluster renews the certificate: after two thirds of its validity."""
         return self.valid_until_ms - (self.valid_until_ms - self.valid_from_ms) // 3
 
 
@@ -83,7 +83,7 @@ def get_account(reader: Reader | Tx) -> AcmeAccount | None:
 class OrderPlan(msgspec.Struct, frozen=True, kw_only=True):
     """What decides when the next certificate is ordered.
 
-    ``key_is_known``: a removed node knows the private key of the present one.
+    ``key_is_known`` is true if a removed node knows the private key of the present certificate.
     """
 
     account: AcmeAccount
@@ -93,7 +93,7 @@ class OrderPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def due_ms(self) -> int:
-        """The log time at which it is to be ordered; 0 for at once."""
+        """The log time at which the next certificate is to be ordered, or 0 if that is at once."""
         certificate, due_ms = self.certificate, 0
         is_current = (
             certificate is not None
@@ -136,7 +136,10 @@ def list_challenges(reader: Reader) -> tuple[Challenge, ...]:
 
 
 def challenge_ports(reader: Reader, order: int) -> dict[str, str]:
-    """Return the centers that have opened the port for the challenges of an order, or could not: a problem for each."""
+    """Return the centers that have tried to open the port for the challenges of an order.
+
+    Each has the reason why it could not, or an empty text if it listens.
+    """
     return reader.mapping(
         "SELECT node, problem FROM center_challenge_found WHERE order_number = ? ORDER BY node", (order,)
     )
@@ -148,7 +151,7 @@ def dns_names(reader: Reader | Tx) -> list[str]:
 
 
 def require_dns_names(reader: Reader | Tx) -> list[str]:
-    """Return them. Raises Conflict ``center-name-missing`` if there are none."""
+    """Return the DNS names of all centers. Raises Conflict ``center-name-missing`` if there are none."""
     names = dns_names(reader)
     if not names:
         raise Conflict(

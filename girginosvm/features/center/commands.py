@@ -1,4 +1,4 @@
-"""Make a node a center, and an ordinary node again.
+"""These commands make a node a center, and an ordinary node again.
 
 A center has no data of its own, so a cluster can have several.
 """

@@ -1,4 +1,4 @@
-"""Queries for the centers and their certificate."""
+"""These queries show the centers and their certificate."""
 
 from girginosvm.core.action import Query, action
 from girginosvm.features.center import certificates

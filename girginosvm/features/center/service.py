@@ -1,4 +1,5 @@
-"""Functions of the center feature for other features."""
+"""Other features and the daemon use these functions to read the centers, and to follow a node that is lost or
+returns."""
 
 from __future__ import annotations
 
@@ -32,7 +33,10 @@ class DesiredCenter(Record, frozen=True):
 
 
 def host_of(url: str) -> str:
-    """The host of a URL; empty unless it is an IP address or a DNS name (RFC 1123 2.1) and the port is valid."""
+    """Return the host of a URL.
+
+    The result is empty unless it is an IP address or a DNS name (RFC 1123 2.1) and the port is valid.
+    """
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port
@@ -49,7 +53,7 @@ def host_of(url: str) -> str:
 
 
 def get_center(reader: Reader, node: str) -> DesiredCenter:
-    """The center of a node; all fields are empty if it has none."""
+    """Return the center of a node; all fields are empty if it has none."""
     center = reader.load_one(
         DesiredCenter,
         "SELECT ifnull(c.bind, '') AS bind, ifnull(c.public_url, '') AS public_url, "
@@ -62,7 +66,7 @@ def get_center(reader: Reader, node: str) -> DesiredCenter:
 
 
 def get_center_of(reader: Reader, name: str) -> DesiredCenter:
-    """The center of the member with this name."""
+    """Return the center of the member with this name."""
     member = find_member_by_name(reader, name)
     return get_center(reader, member.id if member else "")
 
@@ -76,7 +80,10 @@ class CenterRow(Record, frozen=True):
 
 
 def list_centers(reader: Reader) -> tuple[CenterRow, ...]:
-    """Every node that should be a center, in order of id; also lost ones, for the case that their hosts return."""
+    """Return every node that should be a center, in the order of their IDs.
+
+    Lost nodes are included, for the case that their hosts return.
+    """
     return tuple(reader.load(CenterRow, "SELECT * FROM center ORDER BY node"))
 
 

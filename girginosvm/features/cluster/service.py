@@ -1,4 +1,4 @@
-"""Functions of the cluster feature for other features."""
+"""Reads the fingerprint of the cluster key, with which a node checks its own key."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from girginosvm.state.reader import Reader
 
 
 def key_fingerprint(reader: Reader) -> str:
-    """The fingerprint of the cluster key that encrypts the secrets; "" before it is recorded."""
+    """Return the fingerprint of the cluster key that encrypts the secrets; "" before it is recorded."""
     return reader.value("SELECT mark FROM cluster_key") or ""

@@ -1,4 +1,4 @@
-"""Retention of events and operations, for other features and the daemon."""
+"""Stores how long events and operations are kept, and finds out when old events are to be deleted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands for images."""
+"""These commands add and delete images, and take the reports of nodes about their copies."""
 
 import re
 from typing import Annotated, ClassVar, Literal
@@ -141,15 +141,17 @@ class RecordImage(Command, frozen=True, kw_only=True):
 
     @since(version=2, before=legacy.never_resume)
     def _resumable_id(self, tx: Tx, failed: Image) -> str:
-        """The id of a failed download of the same file on the same node, which then continues with the part that has
-        arrived. Otherwise that part is deleted, and the result is empty."""
+        """Return the ID of a failed download if this node fetches the same file again, so that it continues.
+
+        Otherwise the part that has arrived is marked for deletion, and the result is empty.
+        """
         if (failed.sha256, failed.format, failed.node) == (self.sha256, self.format, self.node):
             return failed.id
         tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (failed.id, failed.node, failed.format))
         return ""
 
     def _reattach_copy(self, tx: Tx) -> dict[str, str]:
-        """A lost node has returned with its file of an image that the cluster still has."""
+        """Register the file that a lost node has brought back, of an image that the cluster still has."""
         tx.execute("DELETE FROM image_copy WHERE image = ? AND node = ?", (self.id, self.node))
         tx.insert(
             "image_copy",

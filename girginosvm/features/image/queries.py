@@ -1,4 +1,4 @@
-"""Queries for images."""
+"""These queries list and show images, with their copies and the numbers of their linked clones."""
 
 from typing import Annotated, Final
 
@@ -36,7 +36,7 @@ class _ListedCopy(records.Copy, frozen=True, kw_only=True):
 
 
 def copies_of(reader: Reader, *images: str) -> dict[str, list[ImageCopy]]:
-    """The copies of these images, by image, in order of the nodes' names."""
+    """Return the copies of these images, by image, in order of the nodes' names."""
     by_image: dict[str, list[ImageCopy]] = {image: [] for image in images}
     marks = ", ".join("?" * len(images))
     for row in reader.load(
@@ -51,7 +51,6 @@ def copies_of(reader: Reader, *images: str) -> dict[str, list[ImageCopy]]:
 
 
 def to_response(row: _ListedImage, copies: list[ImageCopy]) -> Image:
-    """The REST answer for a row of ``_SQL``."""
     return Image(
         id=row.id,
         name=row.name,

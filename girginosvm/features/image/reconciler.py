@@ -34,7 +34,10 @@ class _WantedImage(Image, frozen=True, kw_only=True):
 
 
 class ImageReconciler:
-    """Each image has a task of its own, so that a download delays no deletion, not even that of the same image."""
+    """Fetches and deletes the image files of this node.
+
+    Each image has a task of its own, so that a download delays no deletion, not even that of the same image.
+    """
 
     name = "image"
     watched_tables = ("image", "image_copy", "image_gone", "vm_disk")
@@ -76,7 +79,7 @@ class ImageReconciler:
         await self._context.propose(ReportImage(image=image.id, node=self._context.node, state="gone"))
 
     def _load_rows(self, reader: Reader) -> tuple[list[_DeletedImage], list[_WantedImage]]:
-        """The deleted images whose files are still here, and the images to fetch."""
+        """Return the deleted images whose files are still here, and the images to fetch."""
         deleted = reader.load(
             _DeletedImage, "SELECT * FROM image_gone WHERE node = ? ORDER BY id", (self._context.node,)
         )

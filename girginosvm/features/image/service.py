@@ -1,4 +1,4 @@
-"""What other features use of images."""
+"""Other features use these functions to check an image, to have it copied to a node, and to find its file."""
 
 from typing import Final
 
@@ -14,7 +14,7 @@ UPLOADED: Final = "upload"
 
 
 def get_image(db: Database, image: str) -> Image:
-    """The row of an image. Raises NotFound ``image-missing``."""
+    """Return an image in any state. Raises NotFound ``image-missing``."""
     row = find_image(db, image)
     if row is None:
         raise NotFound("image-missing", f"there is no image {image}")
@@ -22,7 +22,7 @@ def get_image(db: Database, image: str) -> Image:
 
 
 def get_ready_image(db: Database, image: str) -> Image:
-    """The row of an image that a VM can be created from. Raises the reason if there is none."""
+    """Return an image that VMs can use. Raises a problem if it is missing, being downloaded, failed or lost."""
     row = get_image(db, image)
     if row.state == "pulling":
         raise Unavailable("image-pulling", f"image {row.name} is still being downloaded", retry_after_s=5)
@@ -44,14 +44,14 @@ def get_ready_image(db: Database, image: str) -> Image:
 
 
 def require_iso(tx: Tx, image: str) -> None:
-    """Raise the reason why an image cannot be in the drive of a VM."""
+    """Raise a problem unless an image is a ready ISO image, which can be in the drive of a VM."""
     row = get_ready_image(tx, image)
     if not row.is_iso:
         raise Conflict("iso-missing", f"image {row.name} is a disk image, not an ISO image")
 
 
 def get_disk_image(tx: Tx, image: str) -> Image:
-    """The row of an image that a disk can be made from. Raises the reason if there is none."""
+    """Return an image that a disk can be made from. Raises a problem if it is not ready, or an ISO image."""
     row = get_ready_image(tx, image)
     if row.is_iso:
         hint = f"choose another one with --image, or boot from it: girginosvm vm set VM --iso {row.name} --boot iso"
@@ -65,7 +65,7 @@ def request_copy(tx: Tx, image: str, node: str) -> None:
 
 
 def local_file(reader: Reader, image: str, node: str) -> str:
-    """The file name of an image on a node; empty when the node does not have it."""
+    """Return the file name of an image on a node, or an empty text if the node does not have it."""
     image_format = reader.value(
         "SELECT image.format FROM image_copy c JOIN image ON image.id = c.image "
         "WHERE c.image = ? AND c.node = ? AND c.state = 'ready'",
@@ -75,17 +75,17 @@ def local_file(reader: Reader, image: str, node: str) -> str:
 
 
 def file_name(image: str, image_format: str) -> str:
-    """The name of an image's file, the same in the image directory of every node."""
+    """Return the name of an image's file, the same in the image directory of every node."""
     return f"{image}.{image_format}"
 
 
 def min_disk_gb(image: Image) -> int:
-    """The size of the smallest disk for an image, in GiB."""
+    """Return the size of the smallest disk for an image, in GiB."""
     return max(image.min_disk_gb, -(-image.virtual_bytes // GIB))
 
 
 def known_images(reader: Reader, node: str) -> frozenset[str]:
-    """The ids of all images that a node has or had, according to the database."""
+    """Return the ids of all images that a node has or had, according to the database."""
     images = reader.column(
         "SELECT image AS id FROM image_copy WHERE node = ? UNION SELECT id FROM image_gone WHERE node = ? "
         "UNION SELECT id FROM image WHERE node = ? AND state = 'failed' ORDER BY id",
@@ -95,7 +95,7 @@ def known_images(reader: Reader, node: str) -> frozenset[str]:
 
 
 def local_images(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:
-    """Name and file name of each image that a node has, in order of name."""
+    """Return name and file name of each image that a node has, in the order of their names."""
     return tuple((image.name, file_name(image.id, image.format)) for image in images_on(reader, node))
 
 

@@ -1,4 +1,4 @@
-"""The cluster as one node sees it: member rows from its database, joined with the status of its Raft process."""
+"""Joins the member rows of a node with the status of its Raft process, which gives the cluster as this node sees it."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_leader(self) -> bool:
-        """This node leads."""
+        """Whether this node is the leader."""
         return self.leader == self.node
 
     @property
     def is_isolated(self) -> bool:
-        """This node had no contact with a leader for so long that its data about other nodes is out of date."""
+        """Whether this node has had no leader for so long that its data about other nodes is out of date."""
         return self.leader_silent_ms is None or self.leader_silent_ms >= UNREACHABLE_AFTER_MS
 
     @property
     def names(self) -> dict[str, str]:
-        """Member names by id."""
+        """The names of the members by their IDs."""
         return {row.id: row.name for row in self.rows}
 
     @property
@@ -58,12 +58,12 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def reachable_voters(self) -> frozenset[str]:
-        """The reachable ones of ``quorum_voters``."""
+        """The voters of ``quorum_voters`` that this node can reach."""
         return self.quorum_voters & self.reachable
 
     @property
     def majority(self) -> int:
-        """Number of voters that a change needs."""
+        """The number of voters that a change needs."""
         return _majority(self.quorum_voters)
 
     @property
@@ -72,22 +72,22 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         return self._count_spare(self.quorum_voters)
 
     def name_of(self, member: str) -> str:
-        """The name of a member, or its id if it has no row."""
+        """Return the name of a member, or its id if it has no row."""
         return self.names.get(member, member)
 
     def is_reachable(self, member: str) -> bool | None:
-        """Whether a member answers this node; None if this node does not monitor it."""
+        """Return whether a member answers this node, or None if this node does not monitor it."""
         return True if member in self.reachable else None if member in self.not_monitored else False
 
     def assumed_reachable(self, unreachable: Set[str]) -> frozenset[str]:
-        """Reachable members, and those that this node does not monitor, except the ones in ``unreachable``.
+        """Return the members that answer this node, and those that it does not monitor.
 
-        ``unreachable``: as the leader reports it.
+        Of the latter, the ones that the leader reports as ``unreachable`` are left out.
         """
         return self.reachable | (self.not_monitored - unreachable)
 
     def has_majority_without(self, member: str) -> bool:
-        """The other committed voters are a majority among themselves."""
+        """Return whether more than half of the other committed voters are reachable."""
         return has_majority(self.voters - {member}, self.reachable)
 
     def _count_spare(self, voters: Set[str]) -> int:
@@ -95,7 +95,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def has_majority(voters: Set[str], reachable: Set[str]) -> bool:
-    """More than half of ``voters`` are reachable."""
+    """Return whether more than half of ``voters`` are reachable."""
     return 2 * len(voters & reachable) > len(voters)
 
 

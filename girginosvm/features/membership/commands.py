@@ -1,6 +1,6 @@
-"""Commands that change the members: report, drain, and the leader preference. See also ``removal``.
+"""With these commands a member reports its addresses, and users drain it or set its leader preference.
 
-Nodes propose the ones with the permission ``membership.report`` about themselves.
+Nodes propose the commands with the permission ``membership.report`` about themselves.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Join tokens, which admit one node or witness: create, list and revoke them."""
+"""These actions create, list and revoke join tokens. Each token admits one node or witness."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class _ListedToken(Record, frozen=True, kw_only=True):
 
 
 def id_of(token_hash: str) -> str:
-    """The id under which a token is listed and revoked."""
+    """Return the id under which a token is listed and revoked."""
     return token_hash[:ID_DIGITS]
 
 
@@ -57,7 +57,7 @@ def resolve(reader: Reader, text: str) -> str | None:
 
 
 def node_of(reader: Reader, token: str) -> tuple[str, str] | None:
-    """Name and state of the member that has joined with the token of this id; None if there is none."""
+    """Return name and state of the member that has joined with the token of this ID, or None."""
     row = reader.load_one(
         MemberRow,
         "SELECT member.* FROM join_token JOIN member ON member.id = used_by WHERE substr(token_hash, 1, ?) = ?",

@@ -1,4 +1,4 @@
-"""Which member should lead: the operators' preference, and the successor of a leader that steps down. Pure.
+"""Decides which member should lead, by the operators' preference, and who follows a leader that steps down.
 
 A preference never excludes a member: one that should lead last still leads when no other can.
 """
@@ -18,22 +18,27 @@ _UNKNOWN_LAG: Final = 2**63 - 1
 
 
 def preference_of(row: MemberRow) -> LeaderPreference:
-    """The preference that an operator set. Default: last for a witness, since it is the smallest host; else any."""
+    """Return the leader preference of a member.
+
+    Unless an operator has set one, it is ``last`` for a witness, which is the smallest host, and ``any`` for others.
+    """
     return row.lead or ("last" if row.witness else "any")
 
 
 def election_rank(rows: tuple[MemberRow, ...], member: str) -> int:
-    """0: the member stands for election at once; 2: after the others. Without a member that should lead first, any
-    counts as first."""
+    """Return how long a member waits before it stands for election: from 0 (not at all) to 2 (after the others).
+
+    If no member should lead first, the preference ``any`` counts as ``first``.
+    """
     preferences = {row.id: preference_of(row) for row in rows}
     rank = _RANKS[preferences.get(member, "any")]
     return 0 if rank == 1 and "first" not in preferences.values() else rank
 
 
 def pick_successor(view: ClusterView, *, without: Set[str] = frozenset()) -> str:
-    """The reachable voter that should lead instead of this node: by preference, then by the smallest lag.
+    """Return the reachable voter that should lead instead of this node, or an empty text if there is none.
 
-    ``without``: members that must not be chosen. Empty if there is no candidate.
+    The preference decides, and then the smallest lag. The members in ``without`` are never chosen.
     """
     candidates = (view.voters & view.reachable) - {view.node} - without
     return min(
@@ -44,7 +49,7 @@ def pick_successor(view: ClusterView, *, without: Set[str] = frozenset()) -> str
 
 
 def preferred_leader(view: ClusterView, *, without: Set[str] = frozenset()) -> tuple[str, str] | None:
-    """The voter that should lead instead of this leader, and the reason; None if there is no better one."""
+    """Return the voter that should lead instead of this leader, and the reason, or None if there is no better one."""
     successor = pick_successor(view, without=without)
     if (
         not successor

@@ -1,4 +1,4 @@
-"""Plan the leader's next change, so that the Raft configuration matches the member rows. Pure."""
+"""Plans the leader's next change, so that the Raft configuration matches the member rows. It changes nothing itself."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ Step = OpenRaftPort | AddObserver | RemoveObserver | TransferLeadership | VoterC
 def plan_step(
     view: ClusterView, removed: Set[str], domains: Mapping[str, str], *, no_transfer_to: Set[str] = frozenset()
 ) -> Step | None:
-    """The next step, or None. Only a leader changes the members, one change at a time.
+    """Return the next step, or None. Only a leader changes the members, one change at a time.
 
     ``removed``: ids of former members. ``domains``: failure domains by node. ``no_transfer_to``: members that were
     offered leadership a moment ago or have given it away. They are not preferred, so that it does not go in circles.
@@ -75,9 +75,10 @@ def plan_step(
 
 
 def draining_members(rows: tuple[MemberRow, ...]) -> dict[str, str]:
-    """Names by id of the members that give their vote and leadership away.
+    """Return the names of the members that give their vote and leadership away, by their IDs.
 
-    Empty if no other member stays: a vote that no member can take over would stay with a removed member for ever.
+    There are none if no other member stays: a vote that no member can take over would stay with a removed member for
+    ever.
     """
     has_successor = any(row.state == "member" and not row.drained for row in rows)
     return {row.id: row.name for row in rows if row.drained and has_successor}
@@ -128,7 +129,10 @@ def _voter_candidates(view: ClusterView, removed: Set[str], domains: Mapping[str
 
 
 def reachability_changes(nodes: Set[str], unreachable: Set[str], silent_ms: Mapping[str, int]) -> tuple[str, ...]:
-    """The nodes whose recorded reachability differs from what the leader observes. ``unreachable``: as recorded."""
+    """Return the nodes whose recorded reachability differs from what the leader observes.
+
+    ``unreachable`` has the nodes that are recorded as unreachable.
+    """
     return tuple(
         sorted(
             node
@@ -139,7 +143,8 @@ def reachability_changes(nodes: Set[str], unreachable: Set[str], silent_ms: Mapp
 
 
 def next_ca_phase(cas: tuple[Ca, ...], trusts: tuple[CaTrust, ...]) -> tuple[int, Literal["used", "alone"]] | None:
-    """The next phase of the newest CA, with its generation; None if a member is not ready or there is nothing to do.
+    """Return the next phase of the newest CA, with its generation, or None if a member is not ready or there is nothing
+    to do.
 
     It signs once every member trusts it. The older ones are removed once no member uses a certificate of theirs.
     """

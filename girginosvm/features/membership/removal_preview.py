@@ -28,7 +28,7 @@ class RemovalImpact(msgspec.Struct, frozen=True):
 
 
 def removed_name(db: Reader | Tx, member: str) -> tuple[str, bool]:
-    """The name of a member, and whether it was declared lost and only its data is left.
+    """Return the name of a member, and whether it was declared lost and only its data is left.
 
     Raises NotFound ``member-missing``.
     """
@@ -41,7 +41,8 @@ def removed_name(db: Reader | Tx, member: str) -> tuple[str, bool]:
 
 
 def check_removable(db: Reader | Tx, member: str, *, lost: bool) -> str:
-    """The name of a member that may be removed, or of a lost one whose data may be deleted; else raises the problem.
+    """Return the name of a member that may be removed, or of a lost one whose data may be deleted; else raises the
+    problem.
 
     ``lost``: its VMs may be deleted with it.
     """
@@ -60,17 +61,20 @@ def check_removable(db: Reader | Tx, member: str, *, lost: bool) -> str:
 
 
 def format_vm_count(names: tuple[str, ...]) -> str:
-    """``1 VM``, ``3 VMs``."""
+    """Return the number of VMs as a text: ``1 VM``, ``3 VMs``."""
     return "1 VM" if len(names) == 1 else f"{len(names)} VMs"
 
 
 def format_names(names: tuple[str, ...]) -> str:
-    """The first ten names."""
+    """Return the first ten names, separated by commas."""
     return ", ".join(names[:_MAX_LISTED_NAMES]) + (", ..." if len(names) > _MAX_LISTED_NAMES else "")
 
 
 def removal_impact(reader: Reader, member: str, *, is_current: bool = True) -> RemovalImpact:
-    """Everything that exists only on this node. ``is_current``: the recorded states of its VMs are up to date."""
+    """Return everything that exists only on this node.
+
+    ``is_current``: the recorded states of its VMs are up to date.
+    """
     vms = reader.all(
         "SELECT vm.name, ifnull(f.state, '') AS state, "
         "ifnull((SELECT group_concat(text, ' ') FROM lease WHERE lease.vm = vm.id), '') AS addresses "
@@ -92,7 +96,7 @@ def removal_impact(reader: Reader, member: str, *, is_current: bool = True) -> R
 
 
 def describe_vote(view: ClusterView, member: str, reachable: Set[str]) -> str:
-    """Whether the member votes, and whether the others can commit changes without it."""
+    """Return whether the member votes, and whether the others can commit changes without it."""
     if member not in view.voters:
         return "no change: it is not a voting node"
     others = view.voters - {member}
@@ -103,14 +107,14 @@ def describe_vote(view: ClusterView, member: str, reachable: Set[str]) -> str:
 
 
 def describe_key_change(view: ClusterView, member: str, reachable: Set[str]) -> str:
-    """The CA rotation that follows the removal, and the unreachable members that it waits for."""
+    """Return the CA rotation that follows the removal, and the unreachable members that it waits for."""
     unreachable = sorted(row.name for row in view.rows if row.id != member and row.id not in reachable)
     waits = f"; this waits for {', '.join(unreachable)}, unreachable now" if unreachable else ""
     return f"the cluster replaces its CA and its cluster key, and then no longer accepts the keys of this node{waits}"
 
 
 def error_text(check: Callable[[], object]) -> str:
-    """The problem that ``check`` raises, as text; empty if it passes."""
+    """Return the problem that ``check`` raises, as text. The result is empty if it passes."""
     try:
         check()
     except Problem as problem:

@@ -1,4 +1,4 @@
-"""Functions of the membership feature for other features: members, former members, CAs and join tokens."""
+"""Other features and the daemon use these functions for members, former members, CAs and join tokens."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ LOST_IN_RECOVERY: Final = "the cluster was recovered without it"  # the reason o
 
 
 def members(reader: Reader) -> tuple[MemberRow, ...]:
-    """All members in order of name, also those that were admitted and have not started yet."""
+    """Return all members in order of name, also those that were admitted and have not started yet."""
     return tuple(reader.load(MemberRow, "SELECT * FROM member ORDER BY name"))
 
 
@@ -36,7 +36,7 @@ MEMBER_NAMES: Final = "SELECT id, name FROM member"
 
 
 def resolve(reader: Reader, text: str) -> str | None:
-    """A member's id, by name or id; also of a lost member while the cluster still has its node."""
+    """Find the ID of a member by name or ID. A lost member is found as long as the cluster still has its node."""
     member: str | None = reader.value("SELECT id FROM member WHERE id = ? OR name = ?", (text, text))
     return member or reader.value(
         "SELECT node.id FROM node JOIN member_gone ON member_gone.id = node.id WHERE node.id = ? OR node.name = ?",
@@ -45,24 +45,27 @@ def resolve(reader: Reader, text: str) -> str | None:
 
 
 def removed_ids(reader: Reader) -> frozenset[str]:
-    """Ids of all members that left or were removed."""
+    """Return the IDs of all members that have left or were removed."""
     return frozenset(reader.column("SELECT id FROM member_gone ORDER BY id"))
 
 
 def membership_of(db: Database, member: str) -> str:
-    """``member`` (also one that was admitted and has not started yet), ``gone`` (removed), or ``unknown``."""
+    """Return what a node is to the cluster: ``member``, ``gone`` if it was removed, or ``unknown``.
+
+    A node that was admitted and has not started yet is a ``member``.
+    """
     if db.one("SELECT 1 FROM member WHERE id = ?", (member,)):
         return "member"
     return "gone" if db.one("SELECT 1 FROM member_gone WHERE id = ?", (member,)) else "unknown"
 
 
 def deletes_node(state: Reader, snapshot: Reader, node: str) -> bool:
-    """Whether a snapshot would delete data that only ``node`` has: the cluster has removed the node."""
+    """Return whether a snapshot would delete data that only ``node`` has, because the cluster has removed the node."""
     return membership_of(snapshot, node) == "gone" and nodes.has_own_data(state, node)
 
 
 def removal_reason(reader: Reader, member: str) -> str:
-    """Why a member was removed; empty for a present member and an unknown one."""
+    """Return why a member was removed. The text is empty for a present member and for an unknown one."""
     former = find_former_member(reader, member)
     return former.reason if former else ""
 
@@ -85,9 +88,9 @@ def remove_member(tx: Tx, member: str, name: str, reason: str) -> None:
 
 
 def mark_lost(tx: Tx, member: str, names: Mapping[str, str]) -> None:
-    """Remove a member because the cluster was recovered without it; nothing if it was removed before.
+    """Remove a member because the cluster was recovered without it, unless it was removed before.
 
-    ``names``: names by id, for members that Raft knows and that have no row yet.
+    ``names`` has the names, by ID, of members that Raft knows and that have no row yet.
     """
     if find_former_member(tx, member):
         return
@@ -96,7 +99,7 @@ def mark_lost(tx: Tx, member: str, names: Mapping[str, str]) -> None:
 
 
 def previous_leader_preference(tx: Tx, *members: str) -> str:
-    """The leader preference of a host that returns, from its former member ids; "" if none was set."""
+    """Return the leader preference of a host that returns, from its former member ids, or "" if none was set."""
     for member in members:
         former = find_former_member(tx, member)
         if former is not None and former.lead:
@@ -105,7 +108,10 @@ def previous_leader_preference(tx: Tx, *members: str) -> str:
 
 
 def api_address_of(reader: Reader, member: str) -> str:
-    """The API address of a member (IP:port). Raises Unavailable ``node-unreachable`` if it has not reported one."""
+    """Return the API address of a member (IP:port).
+
+    Raises Unavailable ``node-unreachable`` if it has not reported one.
+    """
     row = find_member(reader, member)
     if row is None or not row.api:
         raise Unavailable("node-unreachable", f"node {member} has not reported its address yet", retry_after_s=2)
@@ -113,21 +119,21 @@ def api_address_of(reader: Reader, member: str) -> str:
 
 
 def needs_ca_rotation(db: Database) -> bool:
-    """A removed node knows the key of the newest CA."""
+    """Return whether a removed node knows the key of the newest CA."""
     return bool(
         db.one("SELECT 1 FROM member_gone WHERE created_index > (SELECT ifnull(max(born_index), 0) FROM ca) LIMIT 1")
     )
 
 
 class OldKeys(msgspec.Struct, frozen=True):
-    """Removed nodes whose keys are still accepted, and the members without the new keys. Both by name."""
+    """The names of the removed nodes whose keys are still accepted, and of the members that lack the new keys."""
 
     removed: tuple[str, ...] = ()
     waits: tuple[str, ...] = ()  # empty while the leader has not offered new keys yet
 
 
 def old_keys(reader: Reader) -> OldKeys:
-    """The removed nodes that a CA rotation has not locked out yet."""
+    """Return the removed nodes that a CA rotation has not locked out yet."""
     removed = reader.column(
         "SELECT name FROM member_gone WHERE created_index > (SELECT min(born_index) FROM ca) ORDER BY name, id"
     )
@@ -143,7 +149,8 @@ def old_keys(reader: Reader) -> OldKeys:
 
 
 def removed_since(reader: Reader, index: int) -> tuple[str, ...]:
-    """The nodes that were removed after a log entry and have not returned: they know every secret of that time."""
+    """Return the nodes that were removed after a log entry and have not returned: they know every secret of that
+    time."""
     names = reader.column(
         "SELECT DISTINCT name FROM member_gone WHERE created_index > ? AND name NOT IN (SELECT name FROM member) "
         "ORDER BY name",
@@ -153,12 +160,12 @@ def removed_since(reader: Reader, index: int) -> tuple[str, ...]:
 
 
 def list_cas(reader: Reader) -> tuple[Ca, ...]:
-    """All CAs, the oldest first; empty before the first one was stored."""
+    """Return all CAs, the oldest first. The result is empty before the first one was stored."""
     return tuple(reader.load(Ca, "SELECT * FROM ca ORDER BY generation"))
 
 
 def list_ca_trusts(reader: Reader) -> tuple[CaTrust, ...]:
-    """The CAs that each member uses, in order of member id."""
+    """Return the CAs that each member uses, in order of member id."""
     trusts = reader.load(
         CaTrust,
         "SELECT member.id AS member, ifnull(t.trusts, 0) AS trusts, ifnull(t.shows, 0) AS shows FROM member "
@@ -179,7 +186,7 @@ def check_token(db: Database, token_hash: str, member: str, now_ms: int) -> None
 
 
 def token_exists(reader: Reader, token_hash: str) -> bool:
-    """Whether a join token with this hash was created."""
+    """Return whether a join token with this hash was created."""
     return reader.one("SELECT 1 FROM join_token WHERE token_hash = ?", (token_hash,)) is not None
 
 
@@ -204,7 +211,7 @@ def revoke_tokens_of(tx: Tx, creator: str) -> None:
 
 
 def is_called(tx: Tx, name: str) -> bool:
-    """Whether a member has this name."""
+    """Return whether a member has this name."""
     return tx.one("SELECT 1 FROM member WHERE name = ?", (name,)) is not None
 
 
@@ -224,7 +231,9 @@ def _invalid_token_error() -> Unauthenticated:
 
 
 def abandoned_join(db: Database, name: str, address: str) -> str:
-    """The member id under which this node was admitted before without ever starting; empty if there is none.
+    """Return the member id under which this node was admitted before without ever starting.
+
+    The result is empty if there is none.
 
     Its join was interrupted, and it joins again under another id.
     """
@@ -233,7 +242,7 @@ def abandoned_join(db: Database, name: str, address: str) -> str:
 
 
 def lost_node_named(db: Database, name: str) -> str:
-    """The id of a lost member whose node the cluster still has; empty if there is none.
+    """Return the id of a lost member whose node the cluster still has. The result is empty if there is none.
 
     A recovery declared it lost, and no operator has removed it yet.
     """
@@ -241,7 +250,7 @@ def lost_node_named(db: Database, name: str) -> str:
 
 
 def check_addresses(*addresses: str) -> None:
-    """Raise Invalid ``body-invalid`` unless all are IP:port: every member connects to them."""
+    """Raise Invalid ``body-invalid`` unless all addresses are IP:port, since every member connects to them."""
     for address in addresses:
         if not is_host_port(address):
             raise Invalid(
@@ -251,7 +260,10 @@ def check_addresses(*addresses: str) -> None:
 
 
 def check_reachable(*addresses: str) -> None:
-    """The same, also for addresses that other nodes cannot reach. Checked before anything enters the log."""
+    """Raise Invalid ``body-invalid`` if an address is not IP:port, or is one that other nodes cannot reach.
+
+    This is checked before anything enters the log.
+    """
     for address in addresses:
         if reason := unreachable_reason(address):
             raise Invalid("body-invalid", reason, hint="on the node that joins, set address in girginosvm.toml")

@@ -1,5 +1,7 @@
-"""What a node offers to VMs with dedicated cores, Secure Boot or a TPM. Nodes report it, so that every replica books
-the same."""
+"""Stores what each node offers to VMs with dedicated cores, Secure Boot or a TPM.
+
+Nodes report this through the log, so that every node makes the same bookings.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +23,11 @@ IDLE_HUGE_PAGES: Final = f"""SELECT c.node, max(0, c.huge_bytes - (SELECT ifnull
 
 
 class NodeCapabilities(msgspec.Struct, frozen=True, kw_only=True):
-    """The host's, with the settings of its node. ``reserve_cores`` are never dedicated to a VM. A VM gets huge pages
-    from ``huge_pages_from_bytes`` of memory on; 0: never."""
+    """What a host offers to VMs, together with the settings of its node.
+
+    ``reserve_cores`` are never dedicated to a VM. A VM with at least ``huge_pages_from_bytes`` of memory gets huge
+    pages, unless that value is 0.
+    """
 
     host: HostCapabilities = HostCapabilities()
     io: IoOptions = IoOptions()
@@ -32,7 +37,7 @@ class NodeCapabilities(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def store_capabilities(tx: Tx, node: str, capabilities: NodeCapabilities) -> None:
-    """Replace those of a node."""
+    """Replace the capabilities of a node."""
     huge_bytes = sum(numa.huge_pages for numa in capabilities.host.numa_nodes) * HUGE_PAGE_BYTES
     encoded = msgspec.json.encode(capabilities).decode()
     tx.execute("INSERT OR REPLACE INTO node_capability VALUES (?, ?, ?)", (node, encoded, huge_bytes))
@@ -40,16 +45,19 @@ def store_capabilities(tx: Tx, node: str, capabilities: NodeCapabilities) -> Non
 
 @lru_cache(maxsize=1024)
 def decode_capabilities(text: str | None) -> NodeCapabilities:
-    """A node that has reported none offers nothing. Cached: each placement of a VDS reads those of all nodes."""
+    """Decode stored capabilities. A node that has reported none offers nothing.
+
+    The result is cached, because each placement of a VDS reads the capabilities of all nodes.
+    """
     return msgspec.json.decode(text, type=NodeCapabilities) if text else NodeCapabilities()
 
 
 def capabilities_by_node(db: Reader | Tx) -> dict[str, NodeCapabilities]:
-    """Those of all nodes."""
+    """Return the capabilities of all nodes by their IDs."""
     reported = db.mapping("SELECT id, capabilities FROM node LEFT JOIN node_capability ON node = id ORDER BY id")
     return {node: decode_capabilities(text) for node, text in reported.items()}
 
 
 def idle_huge_bytes(db: Reader | Tx) -> dict[str, int]:
-    """The memory in huge pages that no VM uses, by node."""
+    """Return the memory in huge pages that no VM uses, by node."""
     return db.mapping(IDLE_HUGE_PAGES + " ORDER BY c.node")

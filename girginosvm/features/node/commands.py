@@ -1,4 +1,4 @@
-"""Commands with which a node reports about itself, and those with which users manage it."""
+"""With these commands a node reports about itself, and users cordon it, maintain it and set its failure domain."""
 
 from typing import Annotated
 

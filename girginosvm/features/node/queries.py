@@ -1,4 +1,4 @@
-"""Queries for nodes."""
+"""These queries list and show nodes with their state, load and cordons."""
 
 import re
 from typing import Annotated, Final
@@ -61,7 +61,7 @@ class _ListedNode(records.Node, frozen=True, kw_only=True):
 
 
 def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
-    """The cordons of these nodes, by node."""
+    """Return the cordons of these nodes, by node."""
     by_node: dict[str, list[Cordon]] = {node: [] for node in nodes}
     marks = ", ".join("?" * len(nodes))
     for row in reader.load(
@@ -72,7 +72,7 @@ def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
 
 
 def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
-    """The REST answer for a row of ``_SQL``. ``heard``: the row is current."""
+    """Return the REST answer for a node. ``heard`` is false if only its last known state is available."""
     acceleration_message = parse_message(row.acceleration_reason, "acceleration")
     return Node(
         id=row.id,

@@ -37,7 +37,7 @@ class NodeReconciler:
         self._last_check_ms = 0
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Run one round."""
+        """Report the facts of the host if they have changed, or if a heartbeat is due."""
         now_ms = self._context.clock.monotonic_ms()
         heartbeat_is_due = (
             bool(self._last_report)
@@ -67,7 +67,10 @@ def _has_other_nodes(reader: Reader) -> bool:
 
 
 def with_settings(host: HostCapabilities, settings: Settings) -> NodeCapabilities:
-    """io_uring is used only where it works, whatever the settings say."""
+    """Combine the capabilities of a host with its node's settings.
+
+    io_uring is used only where it works, whatever the settings say.
+    """
     file_io: DiskIo = "io_uring" if host.has_io_uring and settings.vds_disk_io != "native" else "native"
     return NodeCapabilities(
         host=host,

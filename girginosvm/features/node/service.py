@@ -1,4 +1,4 @@
-"""What other features use of nodes: placement, names and states, cordons, and the checks of reports."""
+"""Other features use these functions to place VMs, to ask for the state of nodes, and to check their reports."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -46,18 +46,18 @@ UNRESPONSIVE_SQL: Final = f"""((SELECT count(*) FROM node) > 1 AND (
 
 
 def addresses(reader: Reader, node: str) -> tuple[str, ...]:
-    """The IP addresses that a node has reported; none before its first report."""
+    """Return the IP addresses that a node has reported. There are none before its first report."""
     row = find_node(reader, node)
     return _TEXT_LIST.decode(row.addresses) if row else ()
 
 
 def failure_domains(reader: Reader) -> dict[str, str]:
-    """The failure domain of each node, by id; empty for a node without one."""
+    """Return the failure domain of each node by its ID. It is empty for a node without one."""
     return reader.mapping("SELECT id, ifnull(domain, '') FROM node LEFT JOIN node_domain ON node = id ORDER BY id")
 
 
 def node_name(db: Database, node: str) -> str:
-    """The name of a node, or its id before its first report."""
+    """Return the name of a node, or its id before its first report."""
     return db.value("SELECT name FROM node WHERE id = ?", (node,)) or node
 
 
@@ -67,12 +67,12 @@ def node_names(db: Database) -> dict[str, str]:
 
 
 def unresponsive_nodes(reader: Reader) -> tuple[str, ...]:
-    """The names of unresponsive nodes (``UNRESPONSIVE_SQL``)."""
+    """Return the names of the nodes that the leader cannot reach, or whose heartbeats are missing."""
     return tuple(reader.column(f"SELECT name FROM node WHERE {UNRESPONSIVE_SQL} ORDER BY name"))
 
 
 def stale_nodes(reader: Reader) -> frozenset[str]:
-    """The nodes for which the answering node has only the last known state."""
+    """Return the nodes for which the answering node has only the last known state."""
     local_node, is_cut_off = reader.viewpoint
     unresponsive = reader.mapping(f"SELECT id, {UNRESPONSIVE_SQL} AS is_unresponsive FROM node ORDER BY id")
     return frozenset(
@@ -85,34 +85,37 @@ def stale_nodes(reader: Reader) -> frozenset[str]:
 
 
 def unreachable_nodes(reader: Reader) -> frozenset[str]:
-    """The nodes that the leader cannot reach."""
+    """Return the nodes that the leader cannot reach."""
     return frozenset(reader.column("SELECT node FROM node_away ORDER BY node"))
 
 
 def unreachable_name(tx: Tx, node: str) -> str:
-    """The name of a node if the leader cannot reach it, else empty. The node that sent the request is reachable."""
+    """Return the name of a node if the leader cannot reach it, and otherwise an empty text.
+
+    The node that sent the request counts as reachable.
+    """
     name = tx.value("SELECT name FROM node JOIN node_away ON node_away.node = node.id WHERE node.id = ?", (node,))
     return name if name and node != tx.node else ""
 
 
 def unreachable_since_ms(tx: Tx, node: str) -> int:
-    """The log time since which the leader cannot reach a node; that of this entry if it can."""
+    """Return the log time since which the leader cannot reach a node, or the time of this entry if it can."""
     since_ms: int | None = tx.value("SELECT since_ms FROM node_away WHERE node = ?", (node,))
     return tx.log_time_ms if since_ms is None else since_ms
 
 
 def vm_names_on(db: Reader | Tx, node: str) -> tuple[str, ...]:
-    """The names of the VMs on a node."""
+    """Return the names of the VMs on a node."""
     return tuple(db.column("SELECT name FROM vm WHERE node = ? ORDER BY name, id", (node,)))
 
 
 def vm_counts(reader: Reader) -> dict[str, int]:
-    """The number of VMs on each node that has some, by node id."""
+    """Return the number of VMs on each node that has some, by node id."""
     return reader.mapping("SELECT node, count(*) FROM vm GROUP BY node ORDER BY node")
 
 
 def node_releases(db: Reader | Tx) -> tuple[feature_levels.NodeRelease, ...]:
-    """The release of every member, in order of id. It is empty for a member that has not reported it."""
+    """Return the release of every member, in order of id. It is empty for a member that has not reported it."""
     rows = db.all(
         "SELECT id, coalesce(member.name, node.name, id) AS name, ifnull(release, '') AS release, "
         "ifnull(level, 0) AS level, max(ifnull(node.reported_at_ms, 0), ifnull(said.at_ms, 0), "
@@ -129,7 +132,7 @@ class _Release(Record, frozen=True, kw_only=True):
 
 
 def record_release(tx: Tx, node: str, release: str, level: int) -> None:
-    """Store the release that a node runs. A change is an event."""
+    """Store the release that a node runs, and write an event if it has changed."""
     before = tx.load_one(_Release, "SELECT release, level FROM node_release WHERE node = ?", (node,))
     tx.execute("INSERT OR REPLACE INTO node_release VALUES (?, ?, ?, ?)", (node, release, level, tx.log_time_ms))
     if before is not None and (before.release, before.level) != (release, level):
@@ -143,7 +146,10 @@ def delete_release(tx: Tx, node: str) -> None:
 
 
 def require_own_node(tx: Tx, node: str) -> None:
-    """Refuse a report about another node. The Raft log has the sender. The refusal is stored as an event."""
+    """Raise WrongNode unless the log entry was sent by the node that it reports about.
+
+    Such a refusal is stored as an event.
+    """
     if tx.node != node:
         raise WrongNode("not-your-row", f"node {tx.node} spoke for node {node}")
 
@@ -166,7 +172,7 @@ def delete_report_numbers(tx: Tx, subject: str) -> None:
 
 
 def get_node(db: Database, node: str) -> Node:
-    """The row of a node. Raises NotFound ``node-missing``."""
+    """Return a node. Raises NotFound ``node-missing``."""
     row = find_node(db, node)
     if row is None:
         raise NotFound("node-missing", f"node {node} does not exist")
@@ -174,8 +180,10 @@ def get_node(db: Database, node: str) -> Node:
 
 
 def cordon(tx: Tx, node: str, holder: str) -> bool:
-    """Place no new VMs on a node until ``holder`` removes its cordon, and the other holders theirs. The reason is the
-    request's. Returns False when this holder has a cordon already."""
+    """Place no new VMs on a node as long as ``holder`` or another holder has it cordoned.
+
+    The reason of the request is stored with the cordon. Returns False if this holder has a cordon already.
+    """
     if tx.one("SELECT 1 FROM node_cordon WHERE node = ? AND holder = ?", (node, holder)):
         return False
     tx.insert("node_cordon", node=node, holder=holder, why=tx.reason, actor=tx.actor.name, at_ms=tx.log_time_ms)
@@ -183,7 +191,7 @@ def cordon(tx: Tx, node: str, holder: str) -> bool:
 
 
 def has_other_node(tx: Tx, node: str) -> bool:
-    """Whether the cluster has another node for VMs."""
+    """Return whether the cluster has another node for VMs."""
     row = tx.one(
         "SELECT 1 FROM node LEFT JOIN member USING (id) WHERE id <> ? AND ifnull(witness, 0) = 0 LIMIT 1", (node,)
     )
@@ -214,7 +222,7 @@ def move_settings_to(tx: Tx, old_node: str, new_node: str) -> None:
 
 
 def has_own_data(db: Reader | Tx, node: str) -> bool:
-    """Whether a node has VMs, or disks of deleted VMs. They are on no other node."""
+    """Return whether a node has VMs or retained disks, which exist on no other node."""
     row = db.one(
         "SELECT 1 FROM vm WHERE node = ? UNION ALL SELECT 1 FROM disk_kept WHERE node = ? LIMIT 1", (node, node)
     )
@@ -252,9 +260,10 @@ def preview_placement(
     group_members: Mapping[str, GroupMembers],
     extra_memory: Mapping[str, int] = MappingProxyType({}),
 ) -> PlacementResult:
-    """The result that ``place`` would have now. No fitting node is a result, too.
+    """Return the result that ``place`` would have now. It raises no error if no node fits.
 
-    ``extra_memory`` has the bytes that other VMs will take on each node before this one."""
+    ``extra_memory`` has the bytes that other VMs will take on each node before this one.
+    """
     # A single node sends no heartbeats, and it is the one that answers.
     nodes = reader.column("SELECT id FROM node ORDER BY id LIMIT 2")
     local_node = nodes[0] if len(nodes) == 1 else ""

@@ -1,4 +1,4 @@
-"""The command that ends an operation without a report from its node."""
+"""With this command a user ends an operation without a report from its node."""
 
 from typing import Annotated
 

@@ -1,4 +1,4 @@
-"""Queries for operations."""
+"""These queries list and show operations."""
 
 from typing import Annotated, Any, Final
 
@@ -24,7 +24,7 @@ _SHOWN_PROBLEMS: Final = {
 
 
 def shown_problem(text: str) -> str:
-    """The text for users of a problem that a command has stored."""
+    """Return the text for users of a problem that a command has stored."""
     for stored, shown in _SHOWN_PROBLEMS.items():
         if text.startswith(stored):
             return shown + text.removeprefix(stored)

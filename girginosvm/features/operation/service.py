@@ -128,7 +128,7 @@ def fail_operations_of(tx: Tx, node: str) -> None:
 
 
 def first_request_ms(tx: Tx, subject_id: str, kind: str) -> int | None:
-    """The log time of the oldest running operation of this kind for an object; None if there is none."""
+    """Return the log time of the oldest running operation of this kind for an object, or None if there is none."""
     row = tx.one(
         "SELECT created_at_ms FROM operation WHERE subject_id = ? AND kind = ? AND state = 'running' "
         "ORDER BY created_at_ms, id LIMIT 1",
@@ -180,7 +180,8 @@ def change_subject(tx: Tx, operation: str, subject_id: str, generation: int) -> 
 
 
 def part_of(vm: str, part: str) -> str:
-    """The subject for work on a part of a VM that has generations of its own, so that it overtakes nothing else."""
+    """Return the subject for work on a part of a VM that has generations of its own, so that it overtakes nothing
+    else."""
     return f"{vm}/{part}"
 
 

@@ -1,4 +1,4 @@
-"""Commands for storage pools and retained disks."""
+"""These commands add and remove storage pools and retained disks, and take the reports of nodes about them."""
 
 from typing import Annotated
 
@@ -78,8 +78,10 @@ class AddPool(Command, frozen=True, kw_only=True):
         self.location()
 
     def location(self) -> str:
-        """Return the path of the pool (``core/pool_paths``). Raises Invalid ``pool-location`` when the fields name no
-        place, or two."""
+        """Return the path of the pool, in the form of ``core/host/pool_paths.py``.
+
+        Raises Invalid ``pool-location`` if the fields name no place, or two.
+        """
         if bool(self.path) == bool(self.volume_group):
             detail = "a storage pool needs either a path or a volume group" + (", not both" if self.path else "")
             raise Invalid("pool-location", detail, errors=(FieldError("/path", detail),))
@@ -158,7 +160,7 @@ class RemovePool(Command, frozen=True, kw_only=True):
 
 
 def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
-    """The row of a retained disk. Raises Conflict when it is being deleted."""
+    """Return a retained disk. Raises NotFound if there is none, and Conflict if it is being deleted."""
     row = find_retained_disk(tx, disk)
     if row is None:
         raise NotFound(
@@ -264,7 +266,7 @@ class ImportDisk(Command, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """What the log calls it."""
+        """The log names the disk by its path."""
         return self.path
 
     def apply(self, tx: Tx) -> dict[str, str]:

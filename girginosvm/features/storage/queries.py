@@ -1,4 +1,4 @@
-"""Queries for storage pools and retained disks."""
+"""These queries list storage pools and retained disks, and find them by name."""
 
 from typing import Final
 
@@ -46,7 +46,7 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
 
 
 def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
-    """The space of these pools on each node, by pool, in order of the nodes' names."""
+    """Return the space of these pools on each node, by pool, in order of the nodes' names."""
     by_pool: dict[str, list[PoolOnNode]] = {pool: [] for pool in pools}
     marks = ", ".join("?" * len(pools))
     for row in reader.load(
@@ -69,14 +69,13 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
 
 
 def available_bytes_by_node(reader: Reader, pool: str) -> dict[str, int]:
-    """The space that new disks can still have in a pool, by the node's name."""
+    """Return the space that new disks can still have in a pool, by the node's name."""
     names = node_names(reader)
     spaces = {names.get(node, node): space for node, space in pool_capacity(reader, pool).nodes.items()}
     return {name: 0 if space.problem else max(0, space.available_bytes) for name, space in sorted(spaces.items())}
 
 
 def to_response(row: _ListedPool, nodes: list[PoolOnNode], available: dict[str, int]) -> Pool:
-    """The REST answer for a row of ``_SQL``."""
     return Pool(
         id=row.id,
         name=row.name,

@@ -66,8 +66,11 @@ class StorageReconciler:
         return None if await self._delete_disks() else _RETRY_S
 
     async def _delete_disks(self) -> bool:
-        """Delete the disks that users have asked to delete. One that an unmanaged VM uses by now, for example after
-        `virt-install --import`, is not deleted. Returns false while a VM is still defined with a disk it has lost."""
+        """Delete the disks that users have asked to delete, and return whether none has to be tried again.
+
+        A disk that an unmanaged VM uses by now, for example after `virt-install --import`, is not deleted. A disk that
+        was taken from a managed VM waits until the domain of that VM is defined without it.
+        """
 
         def disks_to_delete(reader: Reader) -> list[RetainedDisk]:
             sql = "SELECT * FROM disk_kept WHERE node = ? ORDER BY id"  # level 1 has no column `deleting`

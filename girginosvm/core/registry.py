@@ -100,7 +100,7 @@ class Registry:
         self.holdings = tuple(holding for feature in self.features for holding in feature.holdings)
         commands = () if is_tested else self.commands.values()
         errors = [error for kind in commands for error in feature_levels.validate_levels(kind, level)]
-        errors += [error for feature in self.features for error in _check_migrations(feature, level)]
+        errors += [error for feature in self.features for error in _check_schema_levels(feature, level)]
         errors += _register_permissions(self.features)
         if errors:
             raise TypeError("; ".join(errors))
@@ -128,10 +128,10 @@ def _register_permissions(features: tuple[Feature, ...]) -> list[str]:
     return [f"no action needs the permission {name}" for name in sorted(admin_only - known)]
 
 
-def _check_migrations(feature: Feature, supported: int) -> list[str]:
+def _check_schema_levels(feature: Feature, supported: int) -> list[str]:
     """Return an error for each wrong level.
 
-    SchemaChanges run in the order of their numbers, so their levels must not decrease.
+    Schema changes run in the order of their numbers, so their levels must not decrease.
     """
     levels = [step.level for step in feature.schema]
     errors = [] if levels == sorted(levels) else [f"{feature.name}: the levels of migrations only ever grow"]

@@ -19,10 +19,10 @@ from girginosvm.state.schema_changes import SchemaChanges, SchemaStep
 
 
 class CommandChecker:
-    """Knows the commands, migrations and the highest feature level of this release. Thread-safe."""
+    """Knows the commands, schema changes and the highest feature level of this release. Thread-safe."""
 
-    def __init__(self, commands: Mapping[str, type[Command]], migrations: SchemaChanges, supported_level: int) -> None:
-        self._commands, self._migrations, self._supported_level = commands, migrations, supported_level
+    def __init__(self, commands: Mapping[str, type[Command]], schema: SchemaChanges, supported_level: int) -> None:
+        self._commands, self._schema, self._supported_level = commands, schema, supported_level
 
     def reject_reason(self, data: bytes) -> str:
         """Why this command must not be appended; "" if it may be."""
@@ -56,5 +56,5 @@ class CommandChecker:
 
     def _steps_reject_reason(self, command: Command, name: str) -> str:
         steps = (step for step in getattr(command, "steps", ()) if isinstance(step, SchemaStep))
-        unknown = self._migrations.first_unknown(steps)
+        unknown = self._schema.first_unknown(steps)
         return f"{name} with migration {unknown}" if unknown else ""

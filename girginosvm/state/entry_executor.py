@@ -63,7 +63,7 @@ class EntryExecutor:
         db: apsw.Connection,
         authorizer: SqlAuthorizer,
         commands: Mapping[str, type[Command]],
-        migrations: SchemaChanges,
+        schema: SchemaChanges,
         log: Logger,
         *,
         supported_level: int,
@@ -72,7 +72,7 @@ class EntryExecutor:
         node: str,
     ) -> None:
         self._db, self._authorizer, self._log = db, authorizer, log
-        self._decoder, self._migrations = CommandDecoder(commands), migrations
+        self._decoder, self._schema = CommandDecoder(commands), schema
         self._supported_level, self._holdings, self._node = supported_level, holdings, node
         self._later_tables = later_tables
         self._level = 0  # the active one after the last executed command
@@ -85,7 +85,7 @@ class EntryExecutor:
 
         Nearly always all commands are new and succeed, so that is tried first, without savepoints.
         """
-        self._has_feature_tables = self._has_feature_tables or self._migrations.any_applied(self._db)
+        self._has_feature_tables = self._has_feature_tables or self._schema.any_applied(self._db)
         try:
             outcomes, chain = self._run_transaction(entry, chain, level, self._execute_directly)
         except _NeedsSavepoint:
@@ -224,14 +224,14 @@ class EntryExecutor:
             self._authorizer.in_command = True
 
     def _raise_level(self, level: int, steps: Iterable[SchemaStep]) -> tuple[str, ...]:
-        """Raise the level and migrate the tables together: commands of the new level need the new tables."""
+        """Raise the level and change the tables together: commands of the new level need the new tables."""
         feature_level.raise_to(self._db, level, self._supported_level)
-        return self._migrations.run(self._db, steps)
+        return self._schema.run(self._db, steps)
 
     def _run_command(self, command: Command, tx: Tx) -> object:
         if isinstance(command, MigrateSchema):
-            return self._migrations.run(self._db, command.steps)
-        if not (self._has_feature_tables or self._migrations.any_applied(self._db)):
+            return self._schema.run(self._db, command.steps)
+        if not (self._has_feature_tables or self._schema.any_applied(self._db)):
             raise ApplyHalted(
                 f"the log has {type(command).action.name} before the first migration, so its tables are missing"
             )

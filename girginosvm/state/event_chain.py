@@ -84,7 +84,7 @@ class ChainCheck(NamedTuple):
 
 def pruned_position(db: apsw.Connection) -> ChainPosition:
     """The last event that was deleted because of its age."""
-    if not fetch_all(db, "SELECT 1 FROM sqlite_schema WHERE name = 'event_anchor'"):  # before its migration
+    if not fetch_all(db, "SELECT 1 FROM sqlite_schema WHERE name = 'event_anchor'"):  # before it is created
         return ChainPosition()
     rows = fetch_all(db, "SELECT log_index, n, chain, events FROM event_anchor")
     return ChainPosition(*rows[0].values()) if rows else ChainPosition()

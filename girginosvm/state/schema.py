@@ -1,6 +1,7 @@
-"""The tables that a new database begins with, before the first log entry: state machine, requests, events, migrations.
+"""Defines the tables that a new database has before its first log entry.
 
-All later changes, of these and of all other tables, are migrations in the log.
+They hold the position in the log, the results of requests, the events, and the schema changes that have run (in the
+table ``migration``). All later changes, of these and of all other tables, are schema changes in the log.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""Migrations: the steps that create and change each feature's tables, run by log entries.
+"""Runs the steps that create and change the tables of each feature, when a log entry names them.
 
 The steps of a feature are numbered from 1, only appended, and protected by a checksum. No node runs a step on its own:
 ``MigrateSchema`` in the log names the missing steps, and every replica runs them in the transaction of that entry. So
@@ -6,7 +6,7 @@ all replicas change their tables between the same two entries, and a lost databa
 
 A node stops applying if its release does not have a named step or has another version of it, or if a step fails. Later
 entries need the new tables, and without them the replicas would differ. Steps are tried before they are proposed
-(``SqliteStateMachine.migration_command``).
+(``SqliteStateMachine.schema_command``).
 
 If a step would take too long for one entry, later commands move the rows in parts.
 """
@@ -42,7 +42,7 @@ class SchemaStep(msgspec.Struct, frozen=True, rename={"feature": "room"}):
 
 @action("POST /v1/schema", permission="schema.report", summary="Migrate the database", audit="migrate")
 class MigrateSchema(Command, frozen=True, kw_only=True):
-    """Runs these migrations on every node, between the same two log entries."""
+    """Runs these schema changes on every node, between the same two log entries."""
 
     steps: tuple[SchemaStep, ...]
 
@@ -61,9 +61,9 @@ class SchemaChanges:
 
     def __init__(self, features: Iterable[Feature]) -> None:
         self._steps = {
-            SchemaStep(feature.name, migration.number, checksum(migration)): migration
+            SchemaStep(feature.name, change.number, checksum(change)): change
             for feature in features
-            for migration in feature.schema
+            for change in feature.schema
         }
 
     def initialize(self, db: apsw.Connection, incarnation: str, supported: int) -> None:
@@ -99,9 +99,7 @@ class SchemaChanges:
     def pending(self, db: apsw.Connection, level: int) -> tuple[SchemaStep, ...]:
         """The steps up to a feature level that have not run yet, in order."""
         applied = set(_applied_steps(db))
-        return tuple(
-            step for step, migration in self._steps.items() if migration.level <= level and step not in applied
-        )
+        return tuple(step for step, change in self._steps.items() if change.level <= level and step not in applied)
 
     def first_unknown(self, steps: Iterable[SchemaStep]) -> str:
         """The first of these steps that this release does not have; "" if it has all."""

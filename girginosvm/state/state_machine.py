@@ -1,8 +1,8 @@
 """The state machine: applies log entries in order to a SQLite database, each in one transaction.
 
 The index of the last applied entry is committed together with its changes, so an entry is never applied twice. All
-tables come from the log, too (``migrations``): a new database only has the basic ones, and the first command of a log
-creates those of the features.
+tables come from the log, too (``schema_changes``): a new database only has the basic ones, and the first command of a
+log creates those of the features.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def open_state_machine(
 
 
 class SqliteStateMachine:
-    """The only writer of the state database. Thread-safe: one thread applies, others may try migrations.
+    """The only writer of the state database. Thread-safe: one thread applies, others may try schema changes.
 
     ``reject_reason`` checks a command before it is appended to the log (``CommandChecker``). ``node``: the id of this
     node, which stops before it would delete its own data (``NodeRemoved``).
@@ -71,23 +71,23 @@ class SqliteStateMachine:
         commands: dict[str, type[Command]] = {**registry.commands, MigrateSchema.action.name: MigrateSchema}
         self._path = path
         self._authorizer = SqlAuthorizer()
-        self._migrations = SchemaChanges(registry.features)
+        self._schema = SchemaChanges(registry.features)
         self._registry, self._node = registry, node
         self._lock = threading.Lock()
         self.supported_level = registry.level
         self.later_tables = LaterTables(registry.features)
-        self.reject_reason = CommandChecker(commands, self._migrations, self.supported_level).reject_reason
+        self.reject_reason = CommandChecker(commands, self._schema, self.supported_level).reject_reason
         self._db = open_writer(path)
         try:
             self._db.authorizer = self._authorizer
-            self._migrations.initialize(self._db, incarnation, self.supported_level)
+            self._schema.initialize(self._db, incarnation, self.supported_level)
             self._load_position()
             self._checkpoints = Checkpoints(self._db, path, log)
             self._executor = EntryExecutor(
                 self._db,
                 self._authorizer,
                 commands,
-                self._migrations,
+                self._schema,
                 log,
                 supported_level=self.supported_level,
                 later_tables=self.later_tables,
@@ -112,25 +112,25 @@ class SqliteStateMachine:
         """The timestamp of the last entry."""
         return self._last_timestamp_ms
 
-    def migration_command(self, request_id: str, node: str) -> bytes | None:
-        """The command that runs the pending migrations of the active level; None if there are none.
+    def schema_command(self, request_id: str, node: str) -> bytes | None:
+        """Return the command that runs the pending schema changes of the active level, or None if there are none.
 
         They are tried first, so that no command enters the log that cannot be applied.
         """
-        steps = self.pending_migrations(self.active_level)
+        steps = self.pending_schema_steps(self.active_level)
         if not steps:
             return None
-        self.dry_run_migrations(steps)
-        body, level = codec.encode(MigrateSchema(steps=steps)), self._migrations.required_level(steps)
+        self.dry_run_schema_steps(steps)
+        body, level = codec.encode(MigrateSchema(steps=steps)), self._schema.required_level(steps)
         return codec.encode_node_command(node, request_id, MigrateSchema.action.name, body, level=level)
 
-    def pending_migrations(self, level: int) -> tuple[SchemaStep, ...]:
-        """The migrations up to a feature level that have not run yet."""
+    def pending_schema_steps(self, level: int) -> tuple[SchemaStep, ...]:
+        """Return the schema changes up to a feature level that have not run yet."""
         with self._lock:
-            return self._migrations.pending(self._db, level)
+            return self._schema.pending(self._db, level)
 
-    def dry_run_migrations(self, steps: Iterable[SchemaStep]) -> None:
-        """Run migrations and roll them back. Conflict ``migration-failed`` if they fail.
+    def dry_run_schema_steps(self, steps: Iterable[SchemaStep]) -> None:
+        """Run schema changes and roll them back. Conflict ``migration-failed`` if they fail.
 
         Nothing is applied meanwhile, so this shows how long the real run will block.
         """
@@ -138,7 +138,7 @@ class SqliteStateMachine:
             execute_control(self._db, "BEGIN IMMEDIATE")
             self._authorizer.in_command = True
             try:
-                self._migrations.run(self._db, steps)
+                self._schema.run(self._db, steps)
             except ApplyHalted as error:
                 raise Conflict("migration-failed", f"{error}; nothing was changed") from error
             finally:
@@ -205,13 +205,13 @@ class SqliteStateMachine:
             )
         try:
             feature_level.check_supported(source, self.supported_level)
-            self._migrations.check_known(source)
+            self._schema.check_known(source)
         except Conflict as error:
             error_type = ApplyHalted if error.code == "schema-changed" else UpgradeRequired
             raise error_type(
                 f"the leader's snapshot is from a newer release: {error.detail}; upgrade this node"
             ) from error
-        if self._migrations.any_applied(self._db) and self._registry.deletes_node(
+        if self._schema.any_applied(self._db) and self._registry.deletes_node(
             Reader(self._db, self.later_tables), Reader(source, self.later_tables), self._node
         ):
             raise NodeRemoved("this node was removed from the cluster")

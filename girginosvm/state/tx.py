@@ -117,7 +117,7 @@ class Tx(Database):
         self._db.execute(_insert_statement(table, tuple(columns)), tuple(columns.values()))
 
     def raise_level(self, level: int, steps: Iterable[Any]) -> tuple[str, ...]:
-        """Raise the feature level and run its migrations, ``steps`` (``SchemaStep``). Returns those that ran.
+        """Raise the feature level and run its schema changes, ``steps`` (``SchemaStep``). Returns those that ran.
 
         ApplyHalted on a node whose release does not have them.
         """

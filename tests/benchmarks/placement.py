@@ -56,7 +56,7 @@ def apply(
 def fill_cluster(state_machine: SqliteStateMachine, path: Path) -> tuple[str, str, str]:
     """Create 300 nodes in 30 racks with 100,000 VMs. Returns the ids of image, pool and network."""
     index = next(_numbers)
-    migration = state_machine.migration_command(ids.uuid7(1_800_000_000_000, index.to_bytes(10)), "n000")
+    migration = state_machine.schema_command(ids.uuid7(1_800_000_000_000, index.to_bytes(10)), "n000")
     state_machine.apply(Entry(index, 1, 1_800_000_000_000, "n000", (migration or b"",)))
     apply(state_machine, InitCluster(pool_path="/srv"))
     facts = HostFacts(

@@ -54,7 +54,7 @@ async def commits_per_s(folder: Path, clients: int) -> tuple[float, float]:
     journal = Journal(DirectoryDisk(folder / "journal"))
     node = SingleNode(journal, state_machine, SystemClock(), Logger(level="error"), node="n1")
     await node.start()
-    await node.propose(state_machine.migration_command(ids.uuid7(time.time_ns() // 1_000_000, bytes(10)), "n1") or b"")
+    await node.propose(state_machine.schema_command(ids.uuid7(time.time_ns() // 1_000_000, bytes(10)), "n1") or b"")
     completed, sent_bytes, end = 0, 0, time.perf_counter() + SECONDS
 
     async def client() -> None:

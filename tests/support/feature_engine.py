@@ -65,14 +65,14 @@ class Engine:
 
     def _begin(self, level: int) -> None:
         index = next(self._numbers)
-        migration = self.machine.migration_command(ids.uuid7(START_MS, index.to_bytes(10)), NODE)
+        migration = self.machine.schema_command(ids.uuid7(START_MS, index.to_bytes(10)), NODE)
         assert migration is not None
         self._apply(Entry(index, 1, START_MS, NODE, (migration,)))
         if level > 1:
             self.run(ReportRelease(node=NODE, release=__version__, level=level))
             self.run(
                 RaiseFeatureLevel(
-                    level=level, voters=(NODE,), reached=(NODE,), steps=self.machine.pending_migrations(level)
+                    level=level, voters=(NODE,), reached=(NODE,), steps=self.machine.pending_schema_steps(level)
                 )
             )
 

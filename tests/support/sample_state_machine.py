@@ -36,7 +36,7 @@ class StateMachineHarness:
         self.log: list[Entry] = []
         self.at_ms = max(START_MS, self.machine.last_timestamp_ms())
         self._id_count = 0
-        migration = self.machine.migration_command(self.request_id(), "n1")
+        migration = self.machine.schema_command(self.request_id(), "n1")
         if migration is not None:
             self.apply(migration)
 

@@ -1,4 +1,4 @@
-"""Reports the release of this Raft process, migrates the tables, and raises the cluster's feature level.
+"""Reports the release of this Raft process, updates the schema, and raises the cluster's feature level.
 
 The Raft process applies the log, so its release decides what a node supports. An outdated or unreachable node is only
 mentioned in the reason for waiting: it does not block what the others agree on.
@@ -57,14 +57,14 @@ class UpgradeManager:
         self._clock, self._random_source, self._log = clock, random_source, log
         self._readers = ReaderPool(database, state_machine.later_tables, count=1)
         self._leadership: tuple[int, int] | None = None  # the term in which this node leads, and the time it began
-        self._migrated_term = 0  # the last term in which this node has migrated the tables as leader
+        self._schema_term = 0  # the last term in which this node has updated the schema as leader
         self._next_report_check_ms = 0
         self._next_raise_ms = 0
         self._wait_reason = ""
 
     async def run_before_start(self) -> None:
-        """Migrate the tables, and raise the feature level. Only a failed migration of the active level is an error."""
-        await self._migrate()
+        """Update the schema and raise the feature level. Only a failed step of the active level is an error."""
+        await self._update_schema()
         await self._attempt(self._report)
         await self._attempt(self._raise_level)
 
@@ -88,8 +88,8 @@ class UpgradeManager:
         leader_for_ms = self._leader_for_ms(now_ms)
         if leader_for_ms is None:
             return
-        if self._leadership is not None and self._migrated_term != self._leadership[0]:
-            await self._attempt(self._migrate)
+        if self._leadership is not None and self._schema_term != self._leadership[0]:
+            await self._attempt(self._update_schema)
         if leader_for_ms < _LEADER_SETTLE_MS or now_ms < self._next_raise_ms:
             return
         is_behind = self._state_machine.active_level < self._state_machine.supported_level
@@ -127,14 +127,14 @@ class UpgradeManager:
             self._log.info("level.waits", feature_level=self._state_machine.active_level, reason=reason)
         self._wait_reason = reason
 
-    async def _migrate(self) -> None:
-        """Migrate the tables to what this release has at the active level, once all earlier entries are applied."""
+    async def _update_schema(self) -> None:
+        """Update the schema to what this release has at the active level, once all earlier entries are applied."""
         await self._raft.read_barrier()
-        command = await asyncio.to_thread(self._state_machine.migration_command, self._request_id(), self._member)
+        command = await asyncio.to_thread(self._state_machine.schema_command, self._request_id(), self._member)
         if command is not None:
             outcome = codec.decode_outcome(await self._raft.propose(command))
             self._log.info("schema.migrated", index=outcome.index, steps=msgspec.msgpack.decode(outcome.value))
-        self._migrated_term = self._leadership[0] if self._leadership else 0
+        self._schema_term = self._leadership[0] if self._leadership else 0
 
     async def _report(self) -> None:
         """Report this release if the recorded one differs, or is older than six hours."""
@@ -159,7 +159,7 @@ class UpgradeManager:
         self._next_report_check_ms = self._clock.monotonic_ms() + _REPORT_CHECK_INTERVAL_MS
 
     async def _raise_level(self) -> None:
-        """Raise the feature level to what all voters support. Its migrations are tried out before."""
+        """Raise the feature level to what all voters support. Its schema changes are tried out before."""
         status = self._raft.status()
         voters = frozenset(status.voters or (self._member,))
         reachable = frozenset((*status.connected, self._member))
@@ -176,8 +176,8 @@ class UpgradeManager:
         if level <= self._state_machine.active_level:
             self._log_wait_reason(decision.reason)
             return
-        steps = await asyncio.to_thread(self._state_machine.pending_migrations, level)
-        await asyncio.to_thread(self._state_machine.dry_run_migrations, steps)
+        steps = await asyncio.to_thread(self._state_machine.pending_schema_steps, level)
+        await asyncio.to_thread(self._state_machine.dry_run_schema_steps, steps)
         await self._propose(
             RaiseFeatureLevel(level=level, voters=tuple(sorted(voters)), reached=tuple(sorted(reachable)), steps=steps)
         )

@@ -82,7 +82,7 @@ class Agent:
         """Create the tables, as the raft process does before it serves clients."""
         database, rng = self.host.database, SeededRandomSource(self.host.cluster)
         request_id = new_request_id(self.host.clock, rng, not_before_ms=database.last_timestamp_ms())
-        command = database.state_machine.migration_command(request_id, self.host.name)
+        command = database.state_machine.schema_command(request_id, self.host.name)
         if command is not None:
             outcome = codec.decode_outcome(await self._propose(command))
             assert outcome.problem is None, outcome.problem

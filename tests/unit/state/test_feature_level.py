@@ -141,7 +141,7 @@ class Pair:
             reader.close()
 
     def raise_level(self, **fields: Any) -> RaiseLevel:
-        return RaiseLevel(level=2, steps=self.new.pending_migrations(2), **fields)
+        return RaiseLevel(level=2, steps=self.new.pending_schema_steps(2), **fields)
 
 
 @pytest.fixture
@@ -153,7 +153,7 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
 
 
 def test_newer_release_uses_the_tables_of_the_active_level(pair: Pair) -> None:
-    assert pair.new.migration_command(ID, "n1") is None
+    assert pair.new.schema_command(ID, "n1") is None
     assert [code(outcome) for outcome in pair.apply_to_both(CoatToy(name="top"), CoatToy(name="top"))] == [
         "",
         "toy-exists",
@@ -162,7 +162,7 @@ def test_newer_release_uses_the_tables_of_the_active_level(pair: Pair) -> None:
 
 
 def test_command_above_the_active_level_is_rejected_by_both_releases(pair: Pair) -> None:
-    migrate = MigrateSchema(steps=pair.new.pending_migrations(2))
+    migrate = MigrateSchema(steps=pair.new.pending_schema_steps(2))
     for command, fields in (
         (CountCoats(), {}),
         (CoatToy(name="top", colour="red"), {}),
@@ -182,7 +182,7 @@ def test_level_and_tables_change_within_an_entry(pair: Pair) -> None:
     assert value(outcomes[1]) == {"ran": ["coat.2"], "was": 1}
     assert value(outcomes[3]) == 1
     assert pair.new.active_level == 2
-    assert pair.new.pending_migrations(2) == ()
+    assert pair.new.pending_schema_steps(2) == ()
 
 
 def test_older_release_halts_at_a_new_level_until_it_is_upgraded(pair: Pair) -> None:
@@ -210,7 +210,7 @@ def test_failed_level_change_changes_nothing(pair: Pair) -> None:
     codes = [code(codec.decode_outcome(data)) for data in pair.new.apply(entry).outcomes]
     assert codes == ["toy-stumbled", "level-low"]
     assert pair.new.active_level == 1
-    assert [str(step) for step in pair.new.pending_migrations(2)] == ["coat.2"]
+    assert [str(step) for step in pair.new.pending_schema_steps(2)] == ["coat.2"]
 
 
 def test_dry_run_finds_a_failing_migration(pair: Pair) -> None:
@@ -221,7 +221,7 @@ def test_dry_run_finds_a_failing_migration(pair: Pair) -> None:
     for entry in pair.log:
         machine.apply(entry)
     with pytest.raises(Conflict, match=r"migration coat\.2 failed: SQLError: table peg already exists") as error_info:
-        machine.dry_run_migrations(machine.pending_migrations(2))
+        machine.dry_run_schema_steps(machine.pending_schema_steps(2))
     assert error_info.value.code == "migration-failed"
     assert machine.active_level == 1
     machine.close()
@@ -263,14 +263,14 @@ def test_snapshot_of_a_higher_level_needs_an_upgrade(pair: Pair, steps: bool) ->
 
 def test_dry_run_and_apply_do_not_overlap(pair: Pair) -> None:
     """Both use a transaction on the same connection."""
-    steps = pair.new.pending_migrations(2)
+    steps = pair.new.pending_schema_steps(2)
     errors: list[BaseException] = []
     stop = threading.Event()
 
     def dry_run() -> None:
         try:
             while not stop.is_set():
-                pair.new.dry_run_migrations(steps)
+                pair.new.dry_run_schema_steps(steps)
                 pair.new.checkpoint()
         except BaseException as error:
             errors.append(error)
@@ -286,7 +286,7 @@ def test_dry_run_and_apply_do_not_overlap(pair: Pair) -> None:
         stop.set()
         thread.join()
     assert errors == []
-    assert pair.new.pending_migrations(2) == steps
+    assert pair.new.pending_schema_steps(2) == steps
     for entry in pair.log[pair.old.machine.applied_index() :]:
         pair.old.machine.apply(entry)
     assert pair.digest("old.db") == pair.digest("new.db")

@@ -65,7 +65,7 @@ def engine() -> Iterator[Engine]:
 
 
 def raise_level(engine: Engine, level: int, *, fail: bool = False) -> Any:
-    return engine.run(Run(level=level, steps=engine.machine.pending_migrations(level), fail=fail))
+    return engine.run(Run(level=level, steps=engine.machine.pending_schema_steps(level), fail=fail))
 
 
 def read_everywhere(engine: Engine, sql: str = COATS) -> list[Any]:
@@ -128,7 +128,7 @@ def test_rows_appear_when_the_level_rises(engine: Engine) -> None:
 
 
 def test_table_is_empty_again_after_a_trial_or_a_failed_raise(engine: Engine) -> None:
-    engine.machine.dry_run_migrations(engine.machine.pending_migrations(3))
+    engine.machine.dry_run_schema_steps(engine.machine.pending_schema_steps(3))
     assert read_everywhere(engine) == []
     with pytest.raises(Conflict, match="last step"):
         raise_level(engine, 2, fail=True)

@@ -50,16 +50,16 @@ def test_first_entry_runs_all_steps_and_an_upgrade_the_new_ones(path: Path):
     assert applied_steps(upgraded) == ["room.1", "room.2", "toy.1"]
     assert [str(step) for step in proposed_steps(upgraded.log[0].commands[0])] == ["room.2"]
     assert upgraded.log[0].index == 2
-    assert upgraded.machine.migration_command(ID, "n1") is None
+    assert upgraded.machine.schema_command(ID, "n1") is None
     upgraded.close()
 
 
 def test_opening_a_database_runs_no_migration(path: Path):
     machine = SqliteStateMachine(path, release(FIRST), Logger(), incarnation="harness")
-    assert len(proposed_steps(machine.migration_command(ID, "n1"))) == 2
+    assert len(proposed_steps(machine.schema_command(ID, "n1"))) == 2
     machine.close()
     later = SqliteStateMachine(path, release(FIRST), Logger(), incarnation="harness")
-    assert len(proposed_steps(later.migration_command(ID, "n1"))) == 2
+    assert len(proposed_steps(later.schema_command(ID, "n1"))) == 2
     later.close()
 
 
@@ -106,7 +106,7 @@ def test_newer_release_uses_the_old_tables_before_the_migration(path: Path):
     harness = StateMachineHarness(path.with_name("other.db"), release(FIRST))
     entry = Entry(2, 1, harness.at_ms + 1, "n1", (codec.encode(harness.envelope(MakeToy(name="top"))),))
     assert code(codec.decode_outcome(machine.apply(entry).outcomes[0])) == ""
-    assert len(proposed_steps(machine.migration_command(ID, "n1"))) == 1
+    assert len(proposed_steps(machine.schema_command(ID, "n1"))) == 1
     machine.close()
     harness.close()
 
@@ -122,9 +122,7 @@ def test_changed_or_skipped_step_halts(path: Path, step: SchemaStep, message: st
     StateMachineHarness(path, release(FIRST)).close()
     third = release(FIRST, SECOND, "CREATE TABLE b (x INTEGER) STRICT")
     machine = SqliteStateMachine(path, third, Logger(), incarnation="harness")
-    missing = {
-        missing_step.number: missing_step for missing_step in proposed_steps(machine.migration_command(ID, "n1"))
-    }
+    missing = {missing_step.number: missing_step for missing_step in proposed_steps(machine.schema_command(ID, "n1"))}
     requested = missing.get(step.number, step)
     harness = StateMachineHarness(path.with_name("other.db"))
     entry = Entry(2, 1, harness.at_ms, "n1", (codec.encode(harness.envelope(MigrateSchema(steps=(requested,)))),))
@@ -168,7 +166,7 @@ def test_failing_step_in_the_log_halts_and_changes_nothing(path: Path):
     twice = release(FIRST, FIRST)
     machine = SqliteStateMachine(path, twice, Logger(), incarnation="harness")
     with pytest.raises(Conflict, match=r"room\.2 failed"):
-        machine.migration_command(ID, "n1")
+        machine.schema_command(ID, "n1")
     steps = tuple(
         SchemaStep(feature.name, migration.number, checksum(migration))
         for feature in twice.features

@@ -120,7 +120,7 @@ class LeaderNode:
         )
         self.proposed: list[str] = []
         self.rejection_code = ""
-        migration = self.state_machine.migration_command(ids.uuid7(self.now_ms, bytes(10)), "n1")
+        migration = self.state_machine.schema_command(ids.uuid7(self.now_ms, bytes(10)), "n1")
         assert migration is not None
         self.apply(migration)
         self.upgrade = UpgradeManager(self, self.state_machine, self.path, "n1", self.clock, SystemRandomSource(), LOG)  # type: ignore[arg-type]

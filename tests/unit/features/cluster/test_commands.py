@@ -47,7 +47,7 @@ def engine() -> Iterator[Engine]:
 
 def raise_level(engine: Engine, *, voters: tuple[str, ...] = (NODE,), reached: tuple[str, ...] = (NODE,)) -> Any:
     """Propose the level of the next release."""
-    steps = engine.machine.pending_migrations(NEW)
+    steps = engine.machine.pending_schema_steps(NEW)
     return engine.run(RaiseFeatureLevel(level=NEW, voters=voters, reached=reached, steps=steps))
 
 
@@ -74,7 +74,7 @@ def test_level_is_raised_once_every_counted_node_supports_it(engine: Engine) -> 
     assert held.value.code == "level-held"
     assert engine.reader.level == OLD
     engine.run(ReportRelease(node="n2", release="0.3.0", level=NEW), node="n2")
-    (step,) = engine.machine.pending_migrations(NEW)
+    (step,) = engine.machine.pending_schema_steps(NEW)
     assert raise_level(engine) == {"level": NEW, "migrations": [str(step)]}
     assert engine.reader.level == NEW
     with pytest.raises(PreconditionFailed, match=f"already has feature level {NEW}") as passed:

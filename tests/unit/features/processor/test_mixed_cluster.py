@@ -215,7 +215,7 @@ def test_saved_memory_is_used_only_on_a_node_with_its_features(level: int) -> No
     save_memory(mixed, vm)
     if level == 2:
         mixed.run(ReportRelease(node="n1", release="0.3.0", level=3))
-        steps = mixed.machine.pending_migrations(3)
+        steps = mixed.machine.pending_schema_steps(3)
         mixed.run(RaiseFeatureLevel(level=3, voters=("n1",), reached=("n1",), steps=steps))
     report_processors(mixed, n1=NEW, n2=OLD)
     mixed.run(ChangeVm(vm=vm, cpu_model="Westmere"))

@@ -51,7 +51,7 @@ class Files:
             disk.close()
             raise
         await node.start()
-        migration = machine.migration_command(new_request_id(SystemClock(), SystemRandomSource()), "n1")
+        migration = machine.schema_command(new_request_id(SystemClock(), SystemRandomSource()), "n1")
         if migration is not None:
             await node.propose(migration)
         yield node

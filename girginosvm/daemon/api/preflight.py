@@ -142,7 +142,7 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
 
     Raises NoQuorum ``no-leader`` if this node is ``isolated``: then it does not know whether the member is reachable.
     """
-    if reader.level > 1 and (movable := replicas.names_of_vms_to_take_over(reader, member)):
+    if movable := replicas.names_of_vms_to_take_over(reader, member):
         raise SafetyCheckFailed(
             "vm-has-copy",
             f"the node was not removed: another node has the disks of its VM {movable[0]}, and can run it",

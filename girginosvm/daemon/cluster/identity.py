@@ -109,7 +109,7 @@ def resolve_addresses(
         address = ipaddress.ip_address(text)
     except ValueError as error:
         raise Invalid("settings-invalid", f"setting address: {text!r} is not an IP address") from error
-    host = f"[{address}]" if address.version == 6 else str(address)
+    host = f"[{address}]" if isinstance(address, ipaddress.IPv6Address) else str(address)
     return NodeAddresses(identity.member, identity.cluster, name, f"{host}:{config.raft_port}", f"{host}:{port}")
 
 

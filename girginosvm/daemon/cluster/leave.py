@@ -212,7 +212,7 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
             "have removed this node, do not delete them: join the cluster again, which keeps them "
             "(girginosvm explain member-gone)",
         )
-    copies = replicas.names_of_vms_with_copy(reader, member) if reader.level > 1 else ()
+    copies = replicas.names_of_vms_with_copy(reader, member)
     if copies:
         raise InUse(
             "node-has-copies",

@@ -54,7 +54,7 @@ def rules_of(spec: InterfaceFilter) -> list[str]:
     ]
     if not prefixes:
         rules += ["ether type ip accept", "ether type ip6 accept", f"{arp} accept"]
-    if ipv4 := [prefix for prefix in prefixes if prefix.version == 4]:
+    if ipv4 := [prefix for prefix in prefixes if isinstance(prefix, ipaddress.IPv4Network)]:
         rules += [f"ether type ip ip saddr {prefix} accept" for prefix in ipv4]
         # 0.0.0.0: address probes (RFC 5227, 2.1.1)
         rules += [f"{arp} arp saddr ip {address} accept" for address in (*ipv4, "0.0.0.0")]

@@ -8,8 +8,8 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.responses import HaSummary, Protection, RecordedDecision
+from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.timestamps import rfc3339
 from tests.support.fake_daemon_members import NOW, FakeCluster
 

@@ -6,7 +6,6 @@ from typing import Any
 
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
 from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.policy_commands import (
     ArmHa,
     DisarmHa,
@@ -19,6 +18,7 @@ from girginosvm.features.ha.policy_commands import (
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.node.commands import ReportReachability
+from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
 from girginosvm.features.vm.reports import ReportVm

@@ -14,7 +14,6 @@ from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import facts
-from girginosvm.features.ha.policy import load_policy
 from girginosvm.features.ha.queries import all_protections
 from girginosvm.features.image import service as images
 from girginosvm.features.membership import service as members
@@ -22,6 +21,7 @@ from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.failover_policy import load_policy
 from girginosvm.features.storage import service as storage
 from girginosvm.hypervisor import host_stats
 from girginosvm.state.reader import Reader

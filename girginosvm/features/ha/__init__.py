@@ -4,7 +4,8 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.ha import commands, failover, policy, policy_commands, queries, schema
+from girginosvm.features.ha import commands, failover, policy_commands, queries, schema
+from girginosvm.features.replica.failover_policy import Policy
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -42,7 +43,7 @@ MANIFEST: Final = Feature(
         Holding("ha_vm", vm=Keep()),  # goes with the replicated disks
         Holding("ha_decision", vm=Keep(), node=Keep()),
     ),
-    schema_names={policy.Policy: "HaPolicy"},
+    schema_names={Policy: "HaPolicy"},
     admin_permissions=("ha.arm",),
     reconcilers=_reconcilers,
     event_messages={

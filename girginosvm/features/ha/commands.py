@@ -13,10 +13,11 @@ from girginosvm.features.migration.disks import target_path
 from girginosvm.features.migration.start import choose_node, start_disk_copy
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.replica import creation
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.options import get_options
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -83,34 +84,15 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             name = nodes.node_name(tx, row.node)
             raise Conflict("same-node", f"VM {row.name} is on node {name}; the second copy needs another node")
         second = self._choose_standby(tx, row)
-        disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))
-        tx.insert(
-            "replica_set",
-            vm=self.vm,
-            created_index=tx.index,
-            name=row.name,
-            port=replicas.free_port(tx, row.node, second),
-            secret=self.secret,
-            attempt=0,
-            discards="",
-            forced="",
-        )
+        disks = disks_of(tx, self.vm)
+        creation.insert_set(tx, row, second, secret=self.secret)
         for disk in disks:
-            pool = storage.get_pool(tx, disk["pool"])
-            tx.insert(
-                "replica_disk",
-                vm=self.vm,
-                n=disk["n"],
-                minor=replicas.free_minor(tx),
-                pool=disk["pool"],
-                backing=target_path(pool.path, self.vm, disk["n"], row.generation + 1, "raw"),
-                size_bytes=disk["size_bytes"],
-            )
-        for number, node in enumerate((row.node, second)):
-            tx.insert("replica", vm=self.vm, node=node, number=number, removing=0, keeps=0, booked=number)
+            backing = target_path(storage.get_pool(tx, disk.pool).path, self.vm, disk.n, row.generation + 1, "raw")
+            creation.insert_disk(tx, self.vm, disk.n, pool=disk.pool, backing=backing, size_bytes=disk.size_bytes)
+        creation.insert_copies(tx, self.vm, row.node, second)
         names = replicas.replica_names(tx, self.vm)
         tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row.name, nodes=names))
-        return start_disk_copy(tx, row, kind="vm.replicate", pool=disks[0]["pool"])
+        return start_disk_copy(tx, row, kind="vm.replicate", pool=disks[0].pool)
 
     def _choose_standby(self, tx: Tx, row: Vm) -> str:
         """A failover only boots the VM there, but the standby node is also the only target of a migration."""
@@ -125,11 +107,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
     def _add_copy(self, tx: Tx, row: Vm) -> OperationStarted:
         """Replace a copy whose node was removed. The VM's node sends it everything."""
         second = self._choose_standby(tx, row)
-        port = replicas.free_port(tx, row.node, second)
-        replicas.end_protection(tx, row.id)
-        tx.execute("UPDATE replica_set SET port = ? WHERE vm = ?", (port, row.id))
-        number = 1 - int(tx.all("SELECT number FROM replica WHERE vm = ? ORDER BY node", (row.id,))[0]["number"])
-        tx.insert("replica", vm=row.id, node=second, number=number, removing=0, keeps=0, booked=1)
+        creation.replace_copy(tx, row, second)
         names = replicas.replica_names(tx, self.vm)
         tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row.name, nodes=names))
         operation = operations.start(
@@ -254,7 +232,7 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
             self._check_discard(tx)
             replicas.discard_copy(tx, self.vm, self.discard)
             return {"vms": 1}
-        count = tx.execute("UPDATE replica_set SET attempt = attempt + 1 WHERE ? IN ('', vm)", (self.vm,))
+        count = replicas.reconnect(tx, self.vm)
         if count:
             self._log_request(tx)
         return {"vms": count}

@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message, message
-from girginosvm.features.ha.policy import Policy
+from girginosvm.features.replica.failover_policy import Policy
 
 # After an outage of the whole network, nodes and copies do not all reconnect at the same moment.
 RECONNECT_MS: Final = 3000

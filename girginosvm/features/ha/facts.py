@@ -6,14 +6,14 @@ from typing import Final
 
 from girginosvm.core.errors import NotFound
 from girginosvm.features.ha.decision import FailoverFacts
-from girginosvm.features.ha.policy import has_enough_nodes
+from girginosvm.features.ha.records import WatchedVm
 from girginosvm.features.migration.start import address_conflict
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import missing_settings
+from girginosvm.features.replica.failover_policy import has_enough_nodes
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 FLAP_WINDOW_MS: Final = 3_600_000
@@ -40,43 +40,45 @@ LEFT JOIN node ON node.id = vm.node LEFT JOIN node_away away ON away.node = vm.n
 LEFT JOIN node other ON other.id = r.node LEFT JOIN node_load load ON load.node = r.node"""
 
 
-def load_vm(db: Reader | Tx, vm: str) -> Row:
-    """The row of a VM in ``VMS_SQL``. Raises NotFound."""
-    row = db.one(VMS_SQL + " WHERE vm.id = ?", (vm,))
+def load_vm(db: Reader | Tx, vm: str) -> WatchedVm:
+    """Return a VM with the state of its nodes. Raises NotFound."""
+    row = db.load_one(WatchedVm, VMS_SQL + " WHERE vm.id = ?", (vm,))
     if row is None:
         raise NotFound("vm-missing", f"there is no VM {vm}")
     return row
 
 
-def vms_of_unreachable_nodes(reader: Reader, standby: str) -> list[Row]:
-    """Those of which ``standby`` has the other copy, in the order in which they are taken over."""
-    return reader.all(VMS_SQL + " WHERE r.node = ? AND away.since_ms > 0 ORDER BY priority DESC, vm.id", (standby,))
+def vms_of_unreachable_nodes(reader: Reader, standby: str) -> list[WatchedVm]:
+    """Return the VMs of unreachable nodes that ``standby`` has a copy of, in the order in which it takes them over."""
+    return reader.load(
+        WatchedVm, VMS_SQL + " WHERE r.node = ? AND away.since_ms > 0 ORDER BY priority DESC, vm.id", (standby,)
+    )
 
 
-def load_facts(db: Reader | Tx, row: Row, now_ms: int, *, taken_bytes: int = 0) -> FailoverFacts:
+def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int = 0) -> FailoverFacts:
     """The facts as far as they are reported; only the standby node knows its leases. ``taken_bytes``: memory there that
     other VMs would get first."""
     failed = db.all(
         "SELECT DISTINCT node FROM ha_decision WHERE action = 'failover' AND at_ms > ? AND node <> ? ORDER BY node",
-        (now_ms - _RATE_WINDOW_MS, row["node_name"]),
+        (now_ms - _RATE_WINDOW_MS, row.node_name),
     )
-    missing = missing_settings(host_processor(db, row["standby"]), processors.get_settings(db, row["id"]))
+    missing = missing_settings(host_processor(db, row.standby), processors.get_settings(db, row.id))
     return FailoverFacts(
-        node=row["node_name"],
-        standby=row["standby_name"],
-        unreachable_ms=None if row["unreachable_at_ms"] is None else max(0, now_ms - row["unreachable_at_ms"]),
-        standby_online=not row["standby_away"],
+        node=row.node_name,
+        standby=row.standby_name,
+        unreachable_ms=None if row.unreachable_at_ms is None else max(0, now_ms - row.unreachable_at_ms),
+        standby_online=not row.standby_away,
         enough_nodes=has_enough_nodes(db),
-        running=bool(row["running"]),
-        paused=bool(row["paused"]),
-        held=row["held_until_ms"] > now_ms,
-        migrating=bool(row["migrating"]),
-        protected=bool(row["protected"]),
-        standby_disk=row["standby_disk"],
-        connected=bool(row["connected"]),
+        running=row.running,
+        paused=row.paused,
+        held=row.held_until_ms > now_ms,
+        migrating=row.migrating,
+        protected=row.protected,
+        standby_disk=row.standby_disk,
+        connected=row.connected,
         lease_left_ms=0,
-        missing_memory_bytes=max(0, row["memory_bytes"] + taken_bytes - row["free_bytes"]),
-        address_taken=bool(address_conflict(db, row["id"], row["standby"])),
+        missing_memory_bytes=max(0, row.memory_bytes + taken_bytes - row.free_bytes),
+        address_taken=bool(address_conflict(db, row.id, row.standby)),
         failed_nodes=len(failed),
         missing_cpu_model=missing.cpu_model,
         missing_machine_type=missing.machine_type,
@@ -86,15 +88,17 @@ def load_facts(db: Reader | Tx, row: Row, now_ms: int, *, taken_bytes: int = 0) 
 def memory_taken_first(reader: Reader, node: str, standby: str) -> dict[str, int]:
     """For each VM of ``node`` that ``standby`` would take over: the memory of those that it would start before."""
     taken_bytes, result = 0, {}
-    for row in reader.all(VMS_SQL + " WHERE r.node = ? AND vm.node = ? ORDER BY priority DESC, vm.id", (standby, node)):
-        result[row["id"]] = taken_bytes
-        if row["running"] and not row["paused"] and taken_bytes + row["memory_bytes"] <= row["free_bytes"]:
-            taken_bytes += row["memory_bytes"]
+    for row in reader.load(
+        WatchedVm, VMS_SQL + " WHERE r.node = ? AND vm.node = ? ORDER BY priority DESC, vm.id", (standby, node)
+    ):
+        result[row.id] = taken_bytes
+        if row.running and not row.paused and taken_bytes + row.memory_bytes <= row.free_bytes:
+            taken_bytes += row.memory_bytes
     return result
 
 
-def recent_failovers(db: Reader | Tx, row: Row, now_ms: int) -> int:
+def recent_failovers(db: Reader | Tx, row: WatchedVm, now_ms: int) -> int:
     """The failovers of a VM that count towards a hold."""
-    since_ms = max(now_ms - FLAP_WINDOW_MS, row["counted_from_ms"])
-    sql = "SELECT count(*) AS count FROM ha_decision WHERE vm = ? AND action = 'failover' AND at_ms > ?"
-    return int(db.all(sql, (row["id"], since_ms))[0]["count"])
+    since_ms = max(now_ms - FLAP_WINDOW_MS, row.counted_from_ms)
+    sql = "SELECT count(*) FROM ha_decision WHERE vm = ? AND action = 'failover' AND at_ms > ?"
+    return int(db.value(sql, (row.id, since_ms)))

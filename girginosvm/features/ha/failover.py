@@ -11,15 +11,18 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.ha.decision import Decision, FailoverFacts, decide
 from girginosvm.features.ha.facts import load_facts, load_vm, recent_failovers
-from girginosvm.features.ha.policy import Policy, change_vm, load_policy
+from girginosvm.features.ha.policy import change_vm
+from girginosvm.features.ha.records import StoredDecision, WatchedVm
+from girginosvm.features.migration.takeover import discard_guests
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.vm.records import LeftoverKind, Vm
+from girginosvm.features.replica.failover_policy import Policy, load_policy
+from girginosvm.features.vm import rows
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, request_change
 from girginosvm.features.vm.tasks import cancel_task
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 KEPT_DECISIONS: Final = 10_000
@@ -44,7 +47,7 @@ class DecideFailover(Command, frozen=True, kw_only=True):
     connected: Annotated[bool, field("The copies are connected.")]
     lease_left_ms: Annotated[int, field("How long its last grant counts; negative afterwards.", ge=-(2**48), le=2**48)]
 
-    def facts(self, db: Reader | Tx, row: Row, now_ms: int) -> FailoverFacts:
+    def facts(self, db: Reader | Tx, row: WatchedVm, now_ms: int) -> FailoverFacts:
         """The facts of the database, with those of the standby node."""
         return msgspec.structs.replace(
             load_facts(db, row, now_ms),
@@ -57,7 +60,7 @@ class DecideFailover(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         row, policy = load_vm(tx, self.vm), load_policy(tx)
-        if (row["standby"], row["epoch"]) != (self.node, self.epoch) or row["unreachable_at_ms"] is None:
+        if (row.standby, row.epoch) != (self.node, self.epoch) or row.unreachable_at_ms is None:
             return {"action": "none"}
         facts = self.facts(tx, row, tx.log_time_ms)
         decision = decide(facts, policy)
@@ -67,46 +70,45 @@ class DecideFailover(Command, frozen=True, kw_only=True):
         if decision.action == "failover":
             self._fail_over(tx, row, policy)
         elif decision.action == "hold" and facts.running:
-            text = event_text("vm.failover-held", name=row["name"], node=facts.node, why=[decision.reason])
+            text = event_text("vm.failover-held", name=row.name, node=facts.node, why=[decision.reason])
             tx.event("vm.failover-held", "vm", self.vm, text)
         return {"action": decision.action}
 
-    def _record(self, tx: Tx, row: Row, facts: FailoverFacts, decision: Decision, policy: Policy) -> None:
-        last = tx.one("SELECT number FROM ha_decision ORDER BY number DESC LIMIT 1")
-        number = last["number"] + 1 if last else 1
+    def _record(self, tx: Tx, row: WatchedVm, facts: FailoverFacts, decision: Decision, policy: Policy) -> None:
+        number = (tx.value("SELECT max(number) FROM ha_decision") or 0) + 1
         tx.execute("DELETE FROM ha_decision WHERE number <= ?", (number - KEPT_DECISIONS,))
         tx.insert(
             "ha_decision",
             number=number,
             created_index=tx.index,
             vm=self.vm,
-            name=row["name"],
+            name=row.name,
             node=facts.node,
             standby=facts.standby,
             action=decision.action,
             reason=msgspec.json.encode(decision.reason).decode(),
             facts=msgspec.json.encode(facts).decode(),
             contact_at_ms=tx.log_time_ms + self.lease_left_ms - policy.stale_after_s * 1000 if facts.protected else 0,
-            unreachable_at_ms=row["unreachable_at_ms"],
+            unreachable_at_ms=row.unreachable_at_ms,
             at_ms=tx.log_time_ms,
         )
 
-    def _fail_over(self, tx: Tx, row: Row, policy: Policy) -> None:
-        text = event_text("vm.failed-over", name=row["name"], node=row["standby_name"], old=row["node_name"])
+    def _fail_over(self, tx: Tx, row: WatchedVm, policy: Policy) -> None:
+        text = event_text("vm.failed-over", name=row.name, node=row.standby_name, old=row.node_name)
         tx.event("vm.failed-over", "vm", self.vm, text)
         take_over(tx, get_vm(tx, self.vm), self.node, kind="vm.failover", force=False)
         count = recent_failovers(tx, row, tx.log_time_ms)
         if count >= policy.flap_threshold:
             change_vm(tx, self.vm, held_until_ms=tx.log_time_ms + policy.flap_cooldown_s * 1000)
-            tx.event("vm.flapping", "vm", self.vm, event_text("vm.flapping", name=row["name"], count=count))
+            tx.event("vm.flapping", "vm", self.vm, event_text("vm.flapping", name=row.name, count=count))
 
 
-def is_recorded(db: Reader | Tx, row: Row, decision: Decision) -> bool:
+def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:
     """Whether the last decision since the node became unreachable had the same reason."""
-    last = db.one("SELECT * FROM ha_decision WHERE vm = ? ORDER BY number DESC LIMIT 1", (row["id"],))
-    if last is None or last["unreachable_at_ms"] != row["unreachable_at_ms"] or decision.action == "failover":
+    last = db.load_one(StoredDecision, "SELECT * FROM ha_decision WHERE vm = ? ORDER BY number DESC LIMIT 1", (row.id,))
+    if last is None or last.unreachable_at_ms != row.unreachable_at_ms or decision.action == "failover":
         return False
-    return msgspec.json.decode(last["reason"], type=Message).code == decision.reason.code
+    return msgspec.json.decode(last.reason, type=Message).code == decision.reason.code
 
 
 def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> OperationStarted:
@@ -118,17 +120,9 @@ def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> Operatio
     is_protected = tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND protected = 1", (vm,)) is not None
     replicas.discard_copy(tx, vm, old if is_protected and not force else "")
     replicas.end_protection(tx, vm)
-    tx.execute("UPDATE replica_set SET forced = ? WHERE vm = ?", (node if force else "", vm))
-    # A migration may have left a paused guest on the new node. Its memory no longer fits the disks.
-    was_moving = tx.execute("DELETE FROM vm_migration WHERE vm = ?", (vm,))
-    has_leftover = tx.one("SELECT 1 FROM vm_leftover WHERE vm = ? AND node = ?", (vm, node))
-    for host in (old, node) if was_moving or has_leftover else (old,):
-        tx.execute(
-            "INSERT INTO vm_leftover (node, vm, name, generation, disks, moved) VALUES (?, ?, ?, ?, '[]', ?) "
-            "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
-            (host, vm, row.name, row.generation, LeftoverKind.TAKEN_OVER.value),
-        )
-    tx.execute("UPDATE vm_found SET state = 'stopped', reason = 'host failed' WHERE vm = ?", (vm,))
+    replicas.force_primary(tx, vm, node if force else "")
+    discard_guests(tx, row, node)
+    rows.assume_state(tx, vm, "stopped", "host failed")
     started = request_change(
         tx, msgspec.structs.replace(row, node=node), kind, node=node, power="on", stop_mode="", stop_by_ms=0
     )

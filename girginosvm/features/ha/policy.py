@@ -1,34 +1,14 @@
-"""The cluster's settings for failover, and those of single VMs."""
+"""Changes the cluster's settings for failover, and those of single VMs."""
 
 from __future__ import annotations
-
-from typing import Annotated, Final
 
 import msgspec
 
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
-
-_MIN_NODES: Final = 3
-Positive = Annotated[int, msgspec.Meta(ge=1, le=2**31)]
-
-
-class Policy(msgspec.Struct, frozen=True, kw_only=True):
-    """``armed``: VMs fail over by themselves, ``stale_after_s`` after the last contact with their host. After
-    ``flap_threshold`` failovers within an hour, a VM is on hold for ``flap_cooldown_s``. ``max_nodes_per_min``: the
-    VMs of so many failed nodes are taken over within a minute."""
-
-    armed: bool = False
-    stale_after_s: Positive = 20
-    flap_threshold: Positive = 3
-    flap_cooldown_s: Positive = 3600
-    max_nodes_per_min: Positive = 10
-
-
-def load_policy(db: Reader | Tx) -> Policy:
-    """The cluster's policy."""
-    return msgspec.json.decode(db.all("SELECT policy FROM ha_policy WHERE id = 1")[0]["policy"], type=Policy)
 
 
 def load_node_policy(db: Reader | Tx, node: str) -> Policy:
@@ -50,9 +30,9 @@ def change_policy(tx: Tx, **changes: int) -> Policy:
 
 
 def disarm_after_recovery(tx: Tx) -> None:
-    """A recovered log may lack the entry with which a node began to write alone."""
+    """Turn failover off, since a recovered log may lack the entry with which a node began to write alone."""
     change_policy(tx, armed=False)
-    tx.execute("UPDATE replica_set SET protected = 0, epoch = epoch + 1, discards = ''")
+    replicas.distrust_all_copies(tx)
 
 
 def change_vm(tx: Tx, vm: str, **columns: int) -> None:
@@ -60,13 +40,3 @@ def change_vm(tx: Tx, vm: str, **columns: int) -> None:
     tx.execute("INSERT INTO ha_vm (vm) VALUES (?) ON CONFLICT DO NOTHING", (vm,))
     assignments = ", ".join(f"{name} = ?" for name in columns)
     tx.execute(f"UPDATE ha_vm SET {assignments} WHERE vm = ?", (*columns.values(), vm))
-
-
-def has_enough_nodes(db: Reader | Tx) -> bool:
-    """Whether the cluster can keep its quorum when one more node fails. Otherwise protection would only do harm: no VM
-    could fail over, and each would wait for its writes when its standby node fails."""
-    row = db.all(
-        "SELECT count(*) AS nodes FROM member WHERE state = 'member' AND drained = 0 "
-        "AND id NOT IN (SELECT node FROM node_away)"
-    )[0]
-    return bool(row["nodes"] >= _MIN_NODES)

@@ -11,9 +11,10 @@ from girginosvm.core.errors import NotFound, SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.ha.facts import load_vm
-from girginosvm.features.ha.policy import Policy, change_policy, change_vm, load_node_policy
+from girginosvm.features.ha.policy import change_policy, change_vm, load_node_policy
 from girginosvm.features.ha.responses import VmFailoverSettings
 from girginosvm.features.node import service as nodes
+from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.state.tx import Tx
 
 
@@ -82,13 +83,13 @@ class ReportHaSettings(Command, frozen=True, kw_only=True):
 
 def _change_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings:
     row = load_vm(tx, vm)
-    if not row["replicated"]:
-        detail = f"the disks of VM {row['name']} are not replicated"
-        raise NotFound("not-replicated", detail, hint=f"replicate them first: girginosvm ha prepare {row['name']}")
+    if not row.replicated:
+        detail = f"the disks of VM {row.name} are not replicated"
+        raise NotFound("not-replicated", detail, hint=f"replicate them first: girginosvm ha prepare {row.name}")
     change_vm(tx, vm, **columns)
-    row |= columns
-    tx.event(kind, "vm", vm, event_text(kind, name=row["name"], priority=row["priority"]))
-    return VmFailoverSettings(row["name"], bool(row["paused"]), row["held_until_ms"] > tx.log_time_ms, row["priority"])
+    row = load_vm(tx, vm)
+    tx.event(kind, "vm", vm, event_text(kind, name=row.name, priority=row.priority))
+    return VmFailoverSettings(row.name, bool(row.paused), row.held_until_ms > tx.log_time_ms, row.priority)
 
 
 @action(

@@ -23,15 +23,15 @@ from girginosvm.features.ha.facts import (
     memory_taken_first,
     recent_failovers,
 )
-from girginosvm.features.ha.policy import Policy, load_policy
+from girginosvm.features.ha.records import StoredDecision, WatchedVm
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
+from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.service import get_vm
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 _REPLICATED: Final = f"{VMS_SQL} WHERE vm.id IN (SELECT vm FROM replica_set)"
 _FLAPPING: Final = (
@@ -55,85 +55,83 @@ def _time(at_ms: int) -> str:
     return rfc3339(at_ms) if at_ms else ""
 
 
-def _with_cause(reader: Reader, row: Row, reason: Message) -> Message:
+def _with_cause(reader: Reader, row: WatchedVm, reason: Message) -> Message:
     """A VM without protection usually lacks its lease, unless its node has reported something else."""
     sql = "SELECT problem FROM replica_found WHERE vm = ? AND node = ? AND problem <> ''"
-    report = reader.one(sql, (row["id"], row["node"])) if reason.code == "ha.no-lease" else None
-    return message("ha.problem", node=row["node_name"], why=report["problem"]) if report else reason
+    report = reader.one(sql, (row.id, row.node)) if reason.code == "ha.no-lease" else None
+    return message("ha.problem", node=row.node_name, why=report["problem"]) if report else reason
 
 
-def _migration_warnings(reader: Reader, row: Row) -> list[Message]:
+def _migration_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
     guest, standby = (
-        processors.guest_processor(reader, get_vm(reader, row["id"])),
-        host_processor(reader, row["standby"]),
+        processors.guest_processor(reader, get_vm(reader, row.id)),
+        host_processor(reader, row.standby),
     )
     if guest and standby and lacks_to_continue(standby, guest):
-        return [message("ha.no-migration", standby=row["standby_name"])]
+        return [message("ha.no-migration", standby=row.standby_name)]
     return []
 
 
 def all_protections(reader: Reader) -> list[responses.Protection]:
     """The protection of each VM with replicated disks."""
-    return _protections(reader, reader.all(_REPLICATED + " ORDER BY vm.id")) if reader.level >= 2 else []
+    return _protections(reader, reader.load(WatchedVm, _REPLICATED + " ORDER BY vm.id"))
 
 
-def _protections(reader: Reader, rows: list[Row]) -> list[responses.Protection]:
+def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protection]:
     policy, now_ms = load_policy(reader), reader.log_time_ms
     taken_first = cache(partial(memory_taken_first, reader))
     items = []
     for row in rows:
-        facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row["node"], row["standby"]).get(row["id"], 0))
+        facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
         reasons = [_with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
         warnings = _migration_warnings(reader, row)
         states = {"paused": facts.paused, "held": facts.held, "stopped": not facts.running, "unprotected": reasons}
         items.append(
             responses.Protection(
-                id=row["id"],
-                vm=row["name"],
+                id=row.id,
+                vm=row.name,
                 node=facts.node,
                 standby=facts.standby,
                 state=next((state for state, applies in states.items() if applies), "protected"),
                 detail="; ".join(reason.text for reason in (*reasons, *warnings)),
                 messages=reasons,
                 warnings=warnings,
-                priority=row["priority"],
+                priority=row.priority,
                 failovers=recent_failovers(reader, row, now_ms),
-                held_until=_time(row["held_until_ms"] if facts.held else 0),
+                held_until=_time(row.held_until_ms if facts.held else 0),
             )
         )
     return items
 
 
 def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int) -> responses.Protections:
-    if reader.level < 2:
-        return responses.Protections([], "", reader.applied_index)
-    rows, cursor = fetch_page(reader, sql, _VM_COLUMNS, request, sql_params=params)
+    rows, cursor = load_page(WatchedVm, reader, sql, _VM_COLUMNS, request, sql_params=params)
     return responses.Protections(_protections(reader, rows), cursor, reader.applied_index)
 
 
-def _load_vm(reader: Reader, vm: str) -> Row:
+def _load_vm(reader: Reader, vm: str) -> WatchedVm:
     if reader.level < 2:
         raise NotFound("not-replicated", "no VM has replicated disks before all nodes are upgraded")
     return load_vm(reader, vm)
 
 
-def _recorded_decision(row: Row) -> responses.RecordedDecision:
-    reason = msgspec.json.decode(row["reason"], type=Message)
+def _recorded_decision(row: StoredDecision) -> responses.RecordedDecision:
+    reason = msgspec.json.decode(row.reason, type=Message)
     return responses.RecordedDecision(
-        id=row["id"],
-        vm=row["name"],
-        vm_id=row["vm"],
-        node=row["node"],
-        standby=row["standby"],
-        action=row["action"],
+        id=f"{row.number:010d}",
+        vm=row.name,
+        vm_id=row.vm,
+        node=row.node,
+        standby=row.standby,
+        action=row.action,
         text=reason.text,
         message=reason,
-        contact_at=_time(row["contact_at_ms"]),
-        unreachable_at=_time(row["unreachable_at_ms"]),
-        at=_time(row["at_ms"]),
-        promoted_at=_time(row["promoted_at_ms"]),
-        running_at=_time(row["running_at_ms"]),
-        facts=msgspec.json.decode(row["facts"], type=FailoverFacts),
+        contact_at=_time(row.contact_at_ms),
+        unreachable_at=_time(row.unreachable_at_ms),
+        at=_time(row.at_ms),
+        promoted_at=_time(row.promoted_at_ms),
+        running_at=_time(row.running_at_ms),
+        facts=msgspec.json.decode(row.facts, type=FailoverFacts),
     )
 
 
@@ -213,14 +211,14 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
         facts = load_facts(reader, row, reader.log_time_ms)
         if facts.protected:  # only the standby node knows; if the lease had ended, it would have taken over
             facts = msgspec.structs.replace(facts, lease_left_ms=policy.stale_after_s * 1000)
-        last = reader.one(_DECISIONS + " WHERE vm = ? ORDER BY number DESC LIMIT 1", (self.vm,))
+        last = reader.load_one(StoredDecision, _DECISIONS + " WHERE vm = ? ORDER BY number DESC LIMIT 1", (self.vm,))
         return responses.Explanation(
             vm=item.vm,
             state=item.state,
             decision=decide(facts, policy).reason.text,
             obstacles=[reason.text for reason in item.messages],
             last_decision=_recorded_decision(last).text if last else "",
-            last_decision_at=_time(last["at_ms"] if last else 0),
+            last_decision_at=_time(last.at_ms if last else 0),
             facts=facts,
         )
 
@@ -237,10 +235,8 @@ class ListDecisions(ListQuery, frozen=True, kw_only=True):
     """Also the decisions to do nothing. JSON and YAML have facts and timelines. The last 10,000 are kept."""
 
     def fetch(self, reader: Reader) -> responses.RecordedDecisions:
-        if reader.level < 2:
-            return responses.RecordedDecisions([], "", reader.applied_index)
         request = msgspec.structs.replace(self, sort=self.sort or "-id")
-        rows, cursor = fetch_page(reader, _DECISIONS, _DECISION_COLUMNS, request)
+        rows, cursor = load_page(StoredDecision, reader, _DECISIONS, _DECISION_COLUMNS, request)
         return responses.RecordedDecisions([_recorded_decision(row) for row in rows], cursor, reader.applied_index)
 
 

@@ -11,11 +11,12 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.ha.decision import Decision, decide
 from girginosvm.features.ha.facts import load_vm, vms_of_unreachable_nodes
 from girginosvm.features.ha.failover import DecideFailover, is_recorded
-from girginosvm.features.ha.policy import Policy, load_node_policy, load_policy
+from girginosvm.features.ha.policy import load_node_policy
 from girginosvm.features.ha.policy_commands import ReportHaSettings
+from girginosvm.features.ha.records import WatchedVm
+from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 _CHECK_INTERVAL_S: Final = 5.0
 _RETRY_S: Final = 0.5
@@ -49,32 +50,32 @@ class FailoverReconciler:
         except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause would delay the failover
             return _RETRY_S
 
-    def _load(self, reader: Reader) -> tuple[list[Row], Policy, Policy]:
+    def _load(self, reader: Reader) -> tuple[list[WatchedVm], Policy, Policy]:
         if reader.level < 2:
             return [], Policy(), self._settings
         node = self._context.node
         return vms_of_unreachable_nodes(reader, node), load_policy(reader), load_node_policy(reader, node)
 
-    async def _decide_all(self, rows: list[Row], policy: Policy) -> float:
+    async def _decide_all(self, rows: list[WatchedVm], policy: Policy) -> float:
         host = self._context.host
         replicas = {replica.vm: replica for replica in await host.replicas.observe()}
         leases, now_ms = await host.leases.observe(), self._context.clock.monotonic_ms()
         next_s, waiting_priority = _CHECK_INTERVAL_S, 0
         for row in rows:
-            replica, lease = replicas.get(row["id"]), leases.get(row["id"], ObservedLease())
+            replica, lease = replicas.get(row.id), leases.get(row.id, ObservedLease())
             command = DecideFailover(
-                vm=row["id"],
+                vm=row.id,
                 node=self._context.node,
-                epoch=row["epoch"],
+                epoch=row.epoch,
                 disk=replica.disk if replica else "missing",
                 connected=replica is not None and replica.is_connected,
                 lease_left_ms=lease.granted_left_ms(now_ms, policy.stale_after_s * 1000),
             )
             decision, is_known = await self._context.read(partial(self._predict, command, policy))
             if decision.action == "wait":
-                waiting_priority = max(waiting_priority, row["priority"])
+                waiting_priority = max(waiting_priority, row.priority)
                 next_s = min(next_s, command.lease_left_ms / 1000 if command.lease_left_ms > 0 else _RETRY_S)
-            if not is_known and not (decision.action == "failover" and row["priority"] < waiting_priority):
+            if not is_known and not (decision.action == "failover" and row.priority < waiting_priority):
                 await self._context.propose(command)
         return next_s
 

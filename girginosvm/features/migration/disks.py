@@ -5,11 +5,12 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.features.migration.records import Migration
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.records import disks_of
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -40,26 +41,26 @@ def target_path(pool_path: str, vm: str, number: int, generation: int, disk_form
     return disk_path(pool_path, f"{vm}-{number}-{generation}", disk_format)
 
 
-def new_disks(db: Reader | Tx, migration: Row, generation: int) -> tuple[NewDisk, ...]:
+def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[NewDisk, ...]:
     """The disks that a VM has after its migration, in order of number. ``generation`` is the present one.
 
     Between nodes, a VM keeps its replicated disks. On one node, ordinary disks become replicated ones, or the reverse,
     or they move to another pool.
     """
-    vm = migration["vm"]
-    changes_node = migration["source"] != migration["target"]
+    vm = migration.vm
+    changes_node = migration.source != migration.target
     devices = replicas.device_paths(db, vm) if changes_node == replicas.uses_replicas(db, vm) else {}
-    pool = storage.get_pool(db, migration["pool"]).path
+    pool = storage.get_pool(db, migration.pool).path
     disk_format = "raw" if devices else default_format(pool)
     disks = []
-    for disk in db.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,)):
-        path = devices.get(disk["n"]) or target_path(pool, vm, disk["n"], generation + 1, disk_format)
-        disks.append(NewDisk(disk["n"], disk["path"], path, disk_format, disk["size_bytes"], pool, bool(devices)))
+    for disk in disks_of(db, vm):
+        path = devices.get(disk.n) or target_path(pool, vm, disk.n, generation + 1, disk_format)
+        disks.append(NewDisk(disk.n, disk.path, path, disk_format, disk.size_bytes, pool, bool(devices)))
     return tuple(disks)
 
 
-def new_memory_paths(db: Reader | Tx, migration: Row, generation: int) -> dict[str, str]:
+def new_memory_paths(db: Reader | Tx, migration: Migration, generation: int) -> dict[str, str]:
     """The files with saved memory after a migration, by snapshot, the oldest first. Named like the disks."""
-    vm, pool = migration["vm"], storage.get_pool(db, migration["pool"]).path
+    vm, pool = migration.vm, storage.get_pool(db, migration.pool).path
     rows = (row for row in snapshots_of(db, vm) if row.memory_path)
     return {row.id: f"{pool}/{vm}-{row.id}-{generation + 1}.memory" for row in rows}

@@ -84,9 +84,7 @@ class BringVmBack(Command, frozen=True, kw_only=True):
 
 def next_moves(reader: Reader, node: str) -> tuple[Command, ...]:
     """The migrations that a node has to start now: away from it, or back to it."""
-    if reader.level < 2:
-        return ()
-    running = reader.all("SELECT count(*) AS count FROM vm_migration WHERE ? IN (source, target)", (node,))[0]["count"]
+    running = reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,))
     free = max(0, MAX_PARALLEL - int(running))
     if is_evacuated(reader, node):
         rows = _first_to_move(reader, reader.load(Vm, _MOVABLE.format(condition="vm.node = ?"), (node,)), free)

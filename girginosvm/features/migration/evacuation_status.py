@@ -17,12 +17,10 @@ from girginosvm.features.node.placement import explain, main_reason, summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.storage import service as storage
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.responses import PlacementReason
 from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import to_record
-from girginosvm.state.sqlite import Row
 
 _MAX_LISTED: Final = 1000
 _VMS: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state, ifnull(place.name, '') AS place,
@@ -30,16 +28,22 @@ _VMS: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state, ifnull(place.
   LEFT JOIN vm_found f ON f.vm = vm.id LEFT JOIN node place ON place.id = vm.node
   LEFT JOIN vm_migration m ON m.vm = vm.id LEFT JOIN node target ON target.id = m.target
   WHERE {{condition}} ORDER BY vm.memory_bytes, vm.id LIMIT {_MAX_LISTED}"""
-# Below feature level 2 there are no migrations.
-_VMS_LEVEL_1: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state FROM vm LEFT JOIN vm_found f ON f.vm = vm.id
-  WHERE vm.node = ? ORDER BY vm.name, vm.id LIMIT {_MAX_LISTED}"""
-_UNMANAGED: Final = f"""SELECT id, name FROM vm_foreign WHERE node = ? AND state IN ('running', 'paused')
+_UNMANAGED: Final = f"""SELECT * FROM vm_foreign WHERE node = ? AND state IN ('running', 'paused')
   AND NOT EXISTS (SELECT 1 FROM vm WHERE vm.id = vm_foreign.id) ORDER BY name, id LIMIT {_MAX_LISTED}"""
 # States in which a VM has no process on its host.
 _OFF: Final = ("", "stopped", "crashed", "gone")
 # Of all VMs, also of those beyond the listed ones.
 _COUNTS: Final = f"""SELECT count(*) AS remaining, ifnull(sum(ifnull(f.state, '') NOT IN {_OFF}), 0) AS running
   FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.node = ?"""
+
+
+class _ListedVm(Vm, frozen=True, kw_only=True):
+    """A row of ``_VMS``. ``target`` is the node that the VM is moving to, if any."""
+
+    found_state: str
+    place: str
+    target: str
+    target_name: str
 
 
 class EvacuatedVm(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,19 +102,19 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Evacuation:
         reason = _Reason(code="vm-unmanaged", detail="it is not managed by girginosvm")
-        unmanaged = [_evacuated_vm(row, "stays", reason) for row in reader.all(_UNMANAGED, (self.node,))]
+        unmanaged = [_evacuated_vm(row, "stays", reason) for row in reader.load(UnmanagedVm, _UNMANAGED, (self.node,))]
         if reader.level < 2:
             return _without_migrations(reader, self.node, unmanaged)
         active = is_evacuated(reader, self.node)
         planner = _Planner(reader)
-        rows = reader.all(_VMS.format(condition="vm.node = ?"), (self.node,))
+        rows = reader.load(_ListedVm, _VMS.format(condition="vm.node = ?"), (self.node,))
         here = [_vm_here(planner, row, is_evacuated=active or self.preview) for row in rows]
         returns = not reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (self.node,))
         condition = (
             "vm.node <> ? AND vm.id IN (SELECT vm FROM vm_home WHERE node = ? UNION SELECT vm FROM vm_migration "
             "WHERE target = ?)"
         )
-        away_rows = reader.all(_VMS.format(condition=condition), (self.node,) * 3)
+        away_rows = reader.load(_ListedVm, _VMS.format(condition=condition), (self.node,) * 3)
         away = [_vm_elsewhere(planner, row, self.node, returns=returns) for row in away_rows]
         moving = [
             row
@@ -129,7 +133,9 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
 
 
 def _without_migrations(reader: Reader, node: str, unmanaged: list[EvacuatedVm]) -> Evacuation:
-    rows = reader.all(_VMS_LEVEL_1, (node,))
+    rows = sorted(
+        reader.load(_ListedVm, _VMS.format(condition="vm.node = ?"), (node,)), key=lambda vm: (vm.name, vm.id)
+    )
     counts = reader.all(_COUNTS, (node,))[0]
     reason = _Reason(code="level-low", detail="VMs can move as soon as all nodes have been upgraded")
     return Evacuation(
@@ -142,34 +148,32 @@ def _without_migrations(reader: Reader, node: str, unmanaged: list[EvacuatedVm])
     )
 
 
-def _vm_here(planner: _Planner, row: Row, *, is_evacuated: bool) -> EvacuatedVm:
-    if row["target"]:
-        return _evacuated_vm(row, "moving", _Reason(detail=f"to {row['target_name']}"), other_node=row["target_name"])
+def _vm_here(planner: _Planner, row: _ListedVm, *, is_evacuated: bool) -> EvacuatedVm:
+    if row.target:
+        return _evacuated_vm(row, "moving", _Reason(detail=f"to {row.target_name}"), other_node=row.target_name)
     reason = _power_obstacle(row)
     if reason is None and not is_evacuated:
         reason = _Reason(code="not-evacuated", detail="the node is not being evacuated")
-    reason = reason or planner.place(to_record(Vm, row))
+    reason = reason or planner.place(row)
     return _evacuated_vm(row, "stays" if reason else "waiting", reason)
 
 
-def _vm_elsewhere(planner: _Planner, row: Row, node: str, *, returns: bool) -> EvacuatedVm:
+def _vm_elsewhere(planner: _Planner, row: _ListedVm, node: str, *, returns: bool) -> EvacuatedVm:
     """A VM that arrives from another node, or will return. ``returns``: it may do so now."""
-    place = row["place"]
-    if row["target"] == node:
+    place = row.place
+    if row.target == node:
         return _evacuated_vm(row, "arriving", _Reason(detail=f"from {place}"), other_node=place)
-    reason = _power_obstacle(row) or (
-        planner.place(to_record(Vm, row), target=node) if returns and not row["target"] else None
-    )
+    reason = _power_obstacle(row) or (planner.place(row, target=node) if returns and not row.target else None)
     return _evacuated_vm(
         row, "away", reason or _Reason(detail=f"on {place}, returns after the maintenance"), other_node=place
     )
 
 
-def _evacuated_vm(row: Row, state: str, reason: _Reason | None, *, other_node: str = "") -> EvacuatedVm:
+def _evacuated_vm(row: Vm | UnmanagedVm, state: str, reason: _Reason | None, *, other_node: str = "") -> EvacuatedVm:
     reason = reason or _Reason(detail="")
     return EvacuatedVm(
-        name=row["name"],
-        id=row["id"],
+        name=row.name,
+        id=row.id,
         state=state,
         other_node=other_node,
         detail=reason.detail,
@@ -179,13 +183,13 @@ def _evacuated_vm(row: Row, state: str, reason: _Reason | None, *, other_node: s
     )
 
 
-def _power_obstacle(row: Row) -> _Reason | None:
-    if row["found_state"] in _OFF:
+def _power_obstacle(row: _ListedVm) -> _Reason | None:
+    if row.found_state in _OFF:
         return _Reason(code="vm-off", detail="it is not running")
-    if row["power"] == "off" or row["doomed"]:
+    if row.power == "off" or row.deletion:
         return _Reason(code="vm-stopping", detail="it is being shut down")
-    if row["found_state"] != "running":
-        return _Reason(code="vm-paused", detail=f"its state is {row['found_state']}")
+    if row.found_state != "running":
+        return _Reason(code="vm-paused", detail=f"its state is {row.found_state}")
     return None
 
 
@@ -256,7 +260,7 @@ def _recent_failure(reader: Reader, vm: str) -> _Reason | None:
     return _Reason(code=last["problem_code"], detail=last["problem"], retry_at=retry_at)
 
 
-def _minutes_left(reader: Reader, rows: list[Row]) -> int | None:
+def _minutes_left(reader: Reader, rows: list[_ListedVm]) -> int | None:
     """Estimate from the memory of the VMs and the time that the last migrations took for theirs."""
     earlier = reader.all(
         "SELECT sum(memory_bytes) AS bytes, sum(finished_at_ms - o.created_at_ms) AS ms FROM (SELECT * FROM operation "
@@ -265,5 +269,5 @@ def _minutes_left(reader: Reader, rows: list[Row]) -> int | None:
     )[0]
     if not rows or not earlier["bytes"]:
         return None
-    left_ms = sum(row["memory_bytes"] for row in rows) * earlier["ms"] // earlier["bytes"] // MAX_PARALLEL
+    left_ms = sum(row.memory_bytes for row in rows) * earlier["ms"] // earlier["bytes"] // MAX_PARALLEL
     return int(left_ms // 60_000) + 1

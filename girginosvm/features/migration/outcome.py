@@ -7,8 +7,8 @@ from typing import Final
 
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.features.context import NodeContext
+from girginosvm.features.migration.records import Migration
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration
-from girginosvm.state.sqlite import Row
 
 _RETRY_S: Final = 0.5
 
@@ -28,10 +28,8 @@ async def propose_until_known(context: NodeContext, command: CompleteMigration |
             await asyncio.sleep(_RETRY_S)
 
 
-async def end_migration(context: NodeContext, row: Row, problem: Problem) -> None:
+async def end_migration(context: NodeContext, row: Migration, problem: Problem) -> None:
     """The VM stays where it is."""
-    context.log.warning("migration.ended", vm=row["vm"], code=problem.code, detail=problem.detail)
+    context.log.warning("migration.ended", vm=row.vm, code=problem.code, detail=problem.detail)
     reason = {"problem_code": problem.code[:64], "problem": problem.detail[:1000]}
-    await propose_until_known(
-        context, EndMigration(vm=row["vm"], node=context.node, generation=row["generation"], **reason)
-    )
+    await propose_until_known(context, EndMigration(vm=row.vm, node=context.node, generation=row.generation, **reason))

@@ -19,6 +19,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.migration.outcome import end_migration, host_shuts_down
+from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.migration.reports import (
     ReportLeftover,
     ReportTargetReady,
@@ -38,7 +39,6 @@ from girginosvm.features.vm.records import LeftoverKind
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 _CHECK_INTERVAL_S: Final = 0.5
 _MIGRATIONS: Final = (
@@ -49,16 +49,16 @@ _MIGRATIONS: Final = (
 class _State(msgspec.Struct, frozen=True):
     """Migrations from and to this node, and what it has to delete. ``disks``: the new ones of each VM that arrives."""
 
-    outgoing: tuple[Row, ...]
-    incoming: tuple[Row, ...]
-    leftovers: tuple[Row, ...]
+    outgoing: tuple[Migration, ...]
+    incoming: tuple[Migration, ...]
+    leftovers: tuple[Leftover, ...]
     arriving: dict[str, DesiredVm]
     disks: dict[str, tuple[NewDisk, ...]]
     away: frozenset[str]
 
 
 class MigrationReconciler:
-    """Each migration is one task, so they do not delay each other."""
+    """Carries out the migrations from and to this node. Each is one task, so they do not delay each other."""
 
     name = "migration"
     watched_tables = ("vm_migration", "vm_leftover", "vm_found", "image_copy", "node_away")
@@ -77,28 +77,28 @@ class MigrationReconciler:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
         active = queue.active()  # first: the rows of these may be older than the end of their task
         state: _State = await self._context.read(self._load)
-        arriving = {row["vm"] for row in state.incoming}
+        arriving = {row.vm for row in state.incoming}
         for ended in self._prepared.keys() - arriving:
-            if any(row["vm"] == ended for row in state.leftovers):
+            if any(row.vm == ended for row in state.leftovers):
                 del self._prepared[ended]
             elif f"{ended} resumes" not in active:
                 queue.submit(f"{ended} resumes", partial(self._resume, self._prepared.pop(ended)))
         self._source.note_migrations(state.outgoing)
         shuts_down = self._context.host_shutdown.has_begun()
         for row in state.outgoing:
-            if row["vm"] not in active:
-                is_away = row["target"] in state.away
-                moves = row["target"] != row["source"]
+            if row.vm not in active:
+                is_away = row.target in state.away
+                moves = row.target != row.source
                 send = partial(self._source.send, row, is_target_away=is_away)
-                queue.submit(row["vm"], send if moves else partial(self._source.replace_disks, row))
-            elif row["cancelled"] or shuts_down:
-                cancel = partial(self._source.cancel, row, partial(queue.cancel, row["vm"]))
-                queue.keep_running(f"{row['vm']} cancel", cancel)
+                queue.submit(row.vm, send if moves else partial(self._source.replace_disks, row))
+            elif row.cancelled or shuts_down:
+                cancel = partial(self._source.cancel, row, partial(queue.cancel, row.vm))
+                queue.keep_running(f"{row.vm} cancel", cancel)
         is_waiting = False
         for row in state.incoming:
-            subject = f"{row['vm']} arrives"
-            if row["state"] == "preparing" and subject not in active:
-                vm = self._with_new_disks(state.arriving[row["vm"]], row, state)
+            subject = f"{row.vm} arrives"
+            if row.state == "preparing" and subject not in active:
+                vm = self._with_new_disks(state.arriving[row.vm], row, state)
                 lacks_image = vm.iso_waiting_for or any(disk.waiting_for for disk in vm.disks)
                 if shuts_down:
                     queue.submit(subject, partial(end_migration, self._context, row, host_shuts_down(self._context)))
@@ -113,19 +113,18 @@ class MigrationReconciler:
         for ended in self._snapshot_receivers.keys() - arriving:
             await self._snapshot_receivers.pop(ended).close()
         self._delete_leftovers(state.leftovers, queue, active)
-        is_cancelling = any(row["cancelled"] or shuts_down for row in state.outgoing)
+        is_cancelling = any(row.cancelled or shuts_down for row in state.outgoing)
         return _CHECK_INTERVAL_S if is_waiting or is_cancelling else None
 
     def _load(self, reader: Reader) -> _State:
-        if reader.level < 2:
-            return _State((), (), (), {}, {}, frozenset())
         node = self._context.node
-        incoming = tuple(reader.all(_MIGRATIONS.format("target"), (node,)))
+        incoming = tuple(reader.load(Migration, _MIGRATIONS.format("target"), (node,)))
         return _State(
-            outgoing=tuple(reader.all(_MIGRATIONS.format("source"), (node,))),
+            outgoing=tuple(reader.load(Migration, _MIGRATIONS.format("source"), (node,))),
             incoming=incoming,
             leftovers=tuple(
-                reader.all(
+                reader.load(
+                    Leftover,
                     "SELECT l.*, vm.id IS NULL AS is_gone FROM vm_leftover l LEFT JOIN vm ON vm.id = l.vm "
                     "LEFT JOIN vm_found f ON f.vm = l.vm WHERE l.node = ? "
                     "AND (moved IN (?, ?) OR vm.id IS NULL OR f.generation > l.generation) ORDER BY l.vm",
@@ -133,13 +132,13 @@ class MigrationReconciler:
                 )
             ),
             arriving={vm.id: vm for vm in arriving_vms(reader, self._context)},
-            disks={row["vm"]: new_disks(reader, row, row["generation"]) for row in incoming},
+            disks={row.vm: new_disks(reader, row, row.generation) for row in incoming},
             away=nodes.unreachable_nodes(reader),
         )
 
     # As the target:
 
-    def _with_new_disks(self, vm: DesiredVm, row: Row, state: _State) -> DesiredVm:
+    def _with_new_disks(self, vm: DesiredVm, row: Migration, state: _State) -> DesiredVm:
         """The VM with its disks on this node. A full copy of an image arrives as a whole."""
         disks = []
         for disk, new in zip(vm.disks, state.disks[vm.id], strict=True):
@@ -164,7 +163,7 @@ class MigrationReconciler:
         taps = current_taps((vm,), await host.filter.observe())
         return all(nic.bridge in bridges and nic.tap in taps for nic in vm.nics)
 
-    async def _prepare(self, row: Row, vm: DesiredVm) -> None:
+    async def _prepare(self, row: Migration, vm: DesiredVm) -> None:
         migrations = self._context.host.migrations
         try:
             await migrations.prepare_target(self._step_executor.domain_spec(vm))
@@ -182,7 +181,7 @@ class MigrationReconciler:
                     self._log_receivers[vm.id] = receiver
                 await self._listen_for_snapshots(row, vm, sockets[SNAPSHOTS_SOCKET])
                 self._listening[vm.id] = await ChannelProcess.start(
-                    self._context, peer=row["source"], sockets=sockets, host=self._context.settings.bind
+                    self._context, peer=row.source, sockets=sockets, host=self._context.settings.bind
                 )
         except HostError as problem:
             await end_migration(self._context, row, problem)
@@ -190,12 +189,12 @@ class MigrationReconciler:
         self._prepared[vm.id] = vm
         port, root = self._listening[vm.id].port, str(self._context.settings.root)
         await self._context.propose(
-            ReportTargetReady(vm=vm.id, node=self._context.node, generation=row["generation"], port=port, root=root)
+            ReportTargetReady(vm=vm.id, node=self._context.node, generation=row.generation, port=port, root=root)
         )
 
-    async def _listen_for_snapshots(self, row: Row, vm: DesiredVm, socket: str) -> None:
+    async def _listen_for_snapshots(self, row: Migration, vm: DesiredVm, socket: str) -> None:
         def load(reader: Reader) -> SnapshotFiles:
-            paths = new_memory_paths(reader, row, row["generation"]).values()
+            paths = new_memory_paths(reader, row, row.generation).values()
             return snapshot_files(reader, vm, map(self._context.host_path, paths))
 
         files: SnapshotFiles = await self._context.read(load)
@@ -224,29 +223,29 @@ class MigrationReconciler:
 
     # Afterwards:
 
-    def _delete_leftovers(self, rows: tuple[Row, ...], queue: WorkQueue, active: frozenset[str]) -> None:
+    def _delete_leftovers(self, rows: tuple[Leftover, ...], queue: WorkQueue, active: frozenset[str]) -> None:
         """Start to delete each one, but not while this node may still create the disks of that VM."""
         for row in rows:
-            subject, preparation = f"{row['vm']} leftover", f"{row['vm']} arrives"
+            subject, preparation = f"{row.vm} leftover", f"{row.vm} arrives"
             if queue.is_backing_off(preparation):
                 queue.cancel(preparation)
             elif active.isdisjoint((subject, preparation)):
                 queue.submit(subject, partial(self._delete_leftover, row))
 
-    async def _delete_leftover(self, row: Row) -> None:
+    async def _delete_leftover(self, row: Leftover) -> None:
         """Delete the VM's domain and files on the node that it has left, or that it has not reached."""
-        vm, host, kind = row["vm"], self._context.host, LeftoverKind(row["moved"])
-        is_kept = kind is LeftoverKind.MOVED and bool(row["is_gone"])  # these may be the only disks that are left
+        vm, host, kind = row.vm, self._context.host, row.kind
+        is_kept = kind is LeftoverKind.MOVED and row.is_gone  # these may be the only disks that are left
         if kind is LeftoverKind.TAKEN_OVER:
-            await host.domains.power_off(vm, generation=row["generation"])
+            await host.domains.power_off(vm, generation=row.generation)
         if kind is not LeftoverKind.DISKS_REPLACED:
-            await host.migrations.discard(vm, generation=row["generation"], keep_tpm=is_kept)
+            await host.migrations.discard(vm, generation=row.generation, keep_tpm=is_kept)
             await host.seeds.remove(str(self._context.seed_path(vm)))
             self._context.load_history_path(vm).unlink(missing_ok=True)
             serial_log.remove(self._context.serial_log_path(vm))
-        disks = msgspec.json.decode(row["disks"], type=tuple[LeftoverDisk, ...])
+        disks = msgspec.json.decode(row.disks, type=tuple[LeftoverDisk, ...])
         for disk in () if is_kept else disks:
             await host.volumes.remove(self._context.host_path(disk.path))
         await self._context.propose(
-            ReportLeftover(vm=vm, node=self._context.node, generation=row["generation"], kept=is_kept)
+            ReportLeftover(vm=vm, node=self._context.node, generation=row.generation, kept=is_kept)
         )

@@ -14,29 +14,32 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
+from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm.records import LeftoverKind
+from girginosvm.features.vm import rows
+from girginosvm.features.vm.records import LeftoverKind, Vm, disks_of, find_observed
+from girginosvm.features.vm.service import get_vm
 from girginosvm.state import removals
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
-Vm = Annotated[str, field("ID of the VM.", max_length=64)]
+VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 
 
 Generation = Annotated[int, field("Generation of the VM's desired state when it began to move.", ge=1)]
 
 
-def _migration(tx: Tx, vm: str, node: str, generation: int) -> Row | None:
+def _migration(tx: Tx, vm: str, node: str, generation: int) -> Migration | None:
     """The migration of a VM from or to ``node``, which must have sent the report. Each one has its own generation, so a
     late report has no effect on a later migration."""
     nodes.require_own_node(tx, node)
-    return tx.one(
-        "SELECT m.* FROM vm_migration m JOIN vm ON vm.id = m.vm "
+    return tx.load_one(
+        Migration,
+        "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm "
         "WHERE m.vm = ? AND ? IN (source, target) AND vm.generation = ?",
         (vm, node, generation),
     )
@@ -53,7 +56,7 @@ def _migration(tx: Tx, vm: str, node: str, generation: int) -> Row | None:
 class ReportTargetReady(Command, frozen=True, kw_only=True):
     """Sent by the target. The source then begins to copy."""
 
-    vm: Vm
+    vm: VmId
     node: Node
     generation: Generation
     port: Annotated[int, field("TCP port on which the target listens.", ge=1, le=65535)]
@@ -61,7 +64,7 @@ class ReportTargetReady(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         row = _migration(tx, self.vm, self.node, self.generation)
-        if row is None or row["target"] != self.node or row["state"] != "preparing":
+        if row is None or row.target != self.node or row.state != "preparing":
             return {"accepted": False}
         tx.execute(
             "UPDATE vm_migration SET state = 'copying', port = ?, root = ? WHERE vm = ?",
@@ -84,47 +87,45 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
     """Sent by the source when the VM is off there, and complete but paused on the target. A VM that only gets other
     disks is paused or off, and its new disks are complete."""
 
-    vm: Vm
+    vm: VmId
     node: Node
     generation: Generation
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         migration = _migration(tx, self.vm, self.node, self.generation)
-        if migration is None or migration["source"] != self.node or migration["state"] != "copying":
+        if migration is None or migration.source != self.node or migration.state != "copying":
             return {"accepted": False}
-        row = tx.all("SELECT * FROM vm WHERE id = ?", (self.vm,))[0]
-        generation, target = row["generation"] + 1, migration["target"]
-        new, used_replicas = new_disks(tx, migration, row["generation"]), replicas.uses_replicas(tx, self.vm)
+        row = get_vm(tx, self.vm)
+        generation, target = row.generation + 1, migration.target
+        new, used_replicas = new_disks(tx, migration, row.generation), replicas.uses_replicas(tx, self.vm)
         kind = LeftoverKind.DISKS_REPLACED if target == self.node else LeftoverKind.MOVED
         _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
-        move_snapshots(tx, self.vm, target, migration["pool"], new_memory_paths(tx, migration, row["generation"]))
-        tx.execute("UPDATE vm SET node = ?, generation = ? WHERE id = ?", (target, generation, self.vm))
+        move_snapshots(tx, self.vm, target, migration.pool, new_memory_paths(tx, migration, row.generation))
+        rows.next_generation(tx, self.vm, node=target)
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:
             is_whole = target == self.node or disk.format == "raw"
-            tx.execute(
-                "UPDATE vm_disk SET pool = ?, path = ?, format = ?, full_copy = max(full_copy, ?) "
-                "WHERE vm = ? AND n = ?",
-                (migration["pool"], disk.path, disk.format, int(is_whole), self.vm, disk.number),
-            )
+            rows.move_disk(tx, self.vm, disk.number, migration.pool, disk.path, disk.format, is_whole=is_whole)
         removals.follow_vm(tx, self.vm)
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (self.vm, target))
-        state = "state = 'paused', reason = 'migration'"
-        tx.execute(f"UPDATE vm_found SET {state} WHERE vm = ? AND state <> 'stopped'", (self.vm,))
+        if (observed := find_observed(tx, self.vm)) and observed.state != "stopped":
+            rows.assume_state(tx, self.vm, "paused", "migration")
         operations.attribute_events(tx, self.vm, generation)
         if target == self.node:
             self._record_new_disks(
-                tx, row["name"], migration, used_replicas=used_replicas, uses_replicas=new[0].is_replicated
+                tx, row.name, migration, used_replicas=used_replicas, uses_replicas=new[0].is_replicated
             )
             return {"accepted": True}
         # DRBD takes two primaries that lose their connection for a split brain, although only one has written.
         replicas.discard_copy(tx, self.vm, self.node)
         names = {"source": nodes.node_name(tx, self.node), "target": nodes.node_name(tx, target)}
         operations.set_step(tx, self.vm, message("step.arrived", node=names["target"]).stored_text)
-        tx.event("vm.migrated", "vm", self.vm, event_text("vm.migrated", name=row["name"], **names))
+        tx.event("vm.migrated", "vm", self.vm, event_text("vm.migrated", name=row.name, **names))
         return {"accepted": True}
 
-    def _record_new_disks(self, tx: Tx, name: str, migration: Row, *, used_replicas: bool, uses_replicas: bool) -> None:
+    def _record_new_disks(
+        self, tx: Tx, name: str, migration: Migration, *, used_replicas: bool, uses_replicas: bool
+    ) -> None:
         """Record that the VM has other disks on the same node. Copies that it no longer uses are deleted."""
         if uses_replicas:
             kind, values = "vm.replicated", {"nodes": replicas.replica_names(tx, self.vm)}
@@ -132,7 +133,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
             kind, values = "vm.unreplicated", {"node": nodes.node_name(tx, self.node)}
             replicas.remove_replicas(tx, self.vm)
         else:
-            kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, migration["pool"]).name}
+            kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, migration.pool).name}
         tx.event(kind, "vm", self.vm, event_text(kind, name=name, **values))
 
 
@@ -147,7 +148,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
 class EndMigration(Command, frozen=True, kw_only=True):
     """Sent by the source, or by another node as the target as long as nothing is copied."""
 
-    vm: Vm
+    vm: VmId
     node: Node
     generation: Generation
     problem_code: Annotated[str, field("Error code.", max_length=64)]
@@ -155,26 +156,26 @@ class EndMigration(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         migration = _migration(tx, self.vm, self.node, self.generation)
-        if migration is None or (migration["source"] != self.node and migration["state"] != "preparing"):
+        if migration is None or (migration.source != self.node and migration.state != "preparing"):
             return {"accepted": False}
-        row = tx.all("SELECT * FROM vm WHERE id = ?", (self.vm,))[0]
-        generation, target = row["generation"] + 1, migration["target"]
-        new = new_disks(tx, migration, row["generation"])
+        row = get_vm(tx, self.vm)
+        generation, target = row.generation + 1, migration.target
+        new = new_disks(tx, migration, row.generation)
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))
         if tx.one("SELECT 1 FROM node WHERE id = ?", (target,)):
-            kind = LeftoverKind.DISKS_REPLACED if target == migration["source"] else LeftoverKind.NOT_ARRIVED
-            paths = new_memory_paths(tx, migration, row["generation"]).values()
-            memory = (LeftoverDisk(path, migration["pool"], 0, "") for path in paths)
+            kind = LeftoverKind.DISKS_REPLACED if target == migration.source else LeftoverKind.NOT_ARRIVED
+            paths = new_memory_paths(tx, migration, row.generation).values()
+            memory = (LeftoverDisk(path, migration.pool, 0, "") for path in paths)
             _leave(tx, row, target, (*_incomplete_disks(tx, migration, new), *memory), kind)
-        if target != migration["source"]:
+        if target != migration.source:
             replicas.discard_copy(tx, self.vm, target)  # the VM never ran there
         elif new[0].is_replicated:
             replicas.remove_replicas(tx, self.vm)
         # A new generation lets the source check the VM, and resume it if libvirt has left it paused.
-        tx.execute("UPDATE vm SET generation = ? WHERE id = ?", (generation, self.vm))
+        rows.next_generation(tx, self.vm)
         operations.finish(tx, self.vm, generation, code=self.problem_code, problem=self.problem)
-        source = nodes.node_name(tx, migration["source"])
-        text = event_text("vm.migration-failed", name=row["name"], source=source, why=self.problem)
+        source = nodes.node_name(tx, migration.source)
+        text = event_text("vm.migration-failed", name=row.name, source=source, why=self.problem)
         tx.event("vm.migration-failed", "vm", self.vm, text)
         return {"accepted": True}
 
@@ -182,30 +183,30 @@ class EndMigration(Command, frozen=True, kw_only=True):
 def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
     """The disks of a VM that replaces them by others, and its saved memory."""
     disks = tuple(
-        LeftoverDisk(disk["path"], disk["pool"], disk["size_bytes"], "" if disk["full_copy"] else disk["image"])
-        for disk in tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
+        LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "" if disk.full_copy else disk.image)
+        for disk in disks_of(tx, vm)
     )
-    rows = (row for row in snapshots_of(tx, vm) if row.memory_path)
-    return (*disks, *(LeftoverDisk(row.memory_path, row.pool, 0, "") for row in rows))
+    with_memory = (row for row in snapshots_of(tx, vm) if row.memory_path)
+    return (*disks, *(LeftoverDisk(row.memory_path, row.pool, 0, "") for row in with_memory))
 
 
-def _incomplete_disks(tx: Tx, migration: Row, disks: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:
+def _incomplete_disks(tx: Tx, migration: Migration, disks: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:
     """The new disks of a VM that keeps its old ones. The nodes delete replicated disks by themselves."""
-    image = tx.one("SELECT image FROM vm_disk WHERE vm = ? AND full_copy = 0 ORDER BY n LIMIT 1", (migration["vm"],))
-    base = image["image"] if image and migration["source"] != migration["target"] else ""
+    image = tx.one("SELECT image FROM vm_disk WHERE vm = ? AND full_copy = 0 ORDER BY n LIMIT 1", (migration.vm,))
+    base = image["image"] if image and migration.source != migration.target else ""
     return tuple(
-        LeftoverDisk(disk.path, migration["pool"], disk.size_bytes, base) for disk in disks if not disk.is_replicated
+        LeftoverDisk(disk.path, migration.pool, disk.size_bytes, base) for disk in disks if not disk.is_replicated
     )
 
 
-def _leave(tx: Tx, row: Row, node: str, disks: tuple[LeftoverDisk, ...], kind: LeftoverKind) -> None:
+def _leave(tx: Tx, row: Vm, node: str, disks: tuple[LeftoverDisk, ...], kind: LeftoverKind) -> None:
     """Record what a node has to delete: these files and, if the VM is not there, its libvirt domain."""
     tx.insert(
         "vm_leftover",
         node=node,
-        vm=row["id"],
-        name=row["name"],
-        generation=row["generation"],
+        vm=row.id,
+        name=row.name,
+        generation=row.generation,
         disks=msgspec.json.encode(disks).decode(),
         moved=kind.value,
     )
@@ -223,7 +224,7 @@ class ReportLeftover(Command, frozen=True, kw_only=True):
     """The VM can then return to this node. ``kept``: the VM is no longer in the cluster, and was never confirmed to run
     on the target. Its former disks are then retained, since they may be the only ones."""
 
-    vm: Vm
+    vm: VmId
     node: Node
     generation: Generation
     kept: Annotated[bool, field("The disks were not deleted.")] = False
@@ -231,19 +232,17 @@ class ReportLeftover(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         leftover = (self.node, self.vm, self.generation)
-        row = tx.one("SELECT * FROM vm_leftover WHERE node = ? AND vm = ? AND generation = ?", leftover)
-        for disk in msgspec.json.decode(row["disks"], type=tuple[LeftoverDisk, ...]) if row and self.kept else ():
-            tx.insert(
-                "disk_kept",
-                id=tx.new_id(),
-                created_index=tx.index,
-                path=disk.path,
-                pool=disk.pool,
-                node=self.node,
-                size_bytes=disk.size_bytes,
-                image=disk.image,
-                vm_name=row["name"] if row else "",
-                at_ms=tx.log_time_ms,
-            )
+        row = tx.load_one(Leftover, "SELECT * FROM vm_leftover WHERE node = ? AND vm = ? AND generation = ?", leftover)
+        if row is not None and self.kept:
+            for disk in msgspec.json.decode(row.disks, type=tuple[LeftoverDisk, ...]):
+                storage.insert_retained_disk(
+                    tx,
+                    self.node,
+                    disk.path,
+                    pool=disk.pool,
+                    size_bytes=disk.size_bytes,
+                    image=disk.image,
+                    vm_name=row.name,
+                )
         tx.execute("DELETE FROM vm_leftover WHERE node = ? AND vm = ? AND generation = ?", leftover)
         return {"vm": self.vm}

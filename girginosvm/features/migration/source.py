@@ -22,6 +22,7 @@ from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import NewDisk, new_disks
 from girginosvm.features.migration.outcome import end_migration, host_shuts_down, propose_until_known
+from girginosvm.features.migration.records import Migration
 from girginosvm.features.migration.reports import (
     CompleteMigration,
 )
@@ -36,7 +37,6 @@ from girginosvm.features.vm.on_host.load_desired import desired_vm, desired_vms
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
 
 _PROGRESS_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 0.5
@@ -56,17 +56,17 @@ class MigrationSource:
         self._begun: set[tuple[str, int]] = set()
         self._is_first_round = True
 
-    def note_migrations(self, outgoing: tuple[Row, ...]) -> None:
+    def note_migrations(self, outgoing: tuple[Migration, ...]) -> None:
         """Call in each round. What copies in the first one was begun by an earlier process."""
-        copying = {(row["vm"], row["generation"]) for row in outgoing if row["state"] == "copying"}
+        copying = {(row.vm, row.generation) for row in outgoing if row.state == "copying"}
         self._begun = copying if self._is_first_round else self._begun & copying
         self._is_first_round = False
 
-    async def send(self, row: Row, *, is_target_away: bool) -> None:
+    async def send(self, row: Migration, *, is_target_away: bool) -> None:
         """Move the VM, and let the log decide where it runs. If the migration fails, it stays here."""
-        vm = row["vm"]
-        if row["state"] == "preparing":
-            if row["cancelled"]:
+        vm = row.vm
+        if row.state == "preparing":
+            if row.cancelled:
                 await end_migration(self._context, row, _CANCELLED)
             elif is_target_away:
                 await end_migration(
@@ -89,13 +89,13 @@ class MigrationSource:
             await end_migration(self._context, row, HostError("replica-not-ready", detail))
             return
         await propose_until_known(
-            self._context, CompleteMigration(vm=vm, node=self._context.node, generation=row["generation"])
+            self._context, CompleteMigration(vm=vm, node=self._context.node, generation=row.generation)
         )
 
-    async def cancel(self, row: Row, stop_copying: Callable[[], None]) -> None:
+    async def cancel(self, row: Migration, stop_copying: Callable[[], None]) -> None:
         """Let the copy of a cancelled migration fail. A hung QEMU cannot be told to, and its VM takes no request to
         power off while it migrates. So that migration ends in the log first, and ``stop_copying`` is called then."""
-        vm = row["vm"]
+        vm = row.vm
         if any(domain.id == vm and is_hung(domain) for domain in await self._context.host.domains.observe()):
             await end_migration(self._context, row, _CANCELLED)
             stop_copying()
@@ -107,25 +107,25 @@ class MigrationSource:
             self._context.log.warning("migration.cancel-failed", vm=vm, detail=error.detail)
         await asyncio.sleep(_CHECK_INTERVAL_S)  # the next round repeats it if the copy had not begun yet
 
-    async def _target_has_everything(self, row: Row) -> bool:
+    async def _target_has_everything(self, row: Migration) -> bool:
         """Whether the replicated disks on the target have the last writes of the VM, which is paused now. A short
         interruption of the connection is waited for."""
-        disks = await self._context.read(lambda reader: new_disks(reader, row, row["generation"]))
+        disks = await self._context.read(lambda reader: new_disks(reader, row, row.generation))
         if not any(disk.is_replicated for disk in disks):
             return True
         for _ in range(_MAX_SYNC_CHECKS):
-            if await is_in_sync(self._context, row["vm"]):
+            if await is_in_sync(self._context, row.vm):
                 return True
             await asyncio.sleep(_CHECK_INTERVAL_S)
         return False
 
     # On one node:
 
-    async def replace_disks(self, row: Row) -> None:
+    async def replace_disks(self, row: Migration) -> None:
         """Copy the VM's disks to other volumes of this node, and let the log decide which ones it has."""
-        vm_id = row["vm"]
+        vm_id = row.vm
         disks: tuple[NewDisk, ...]
-        disks = await self._context.read(lambda reader: new_disks(reader, row, row["generation"]))
+        disks = await self._context.read(lambda reader: new_disks(reader, row, row.generation))
         if not await self._uses(vm_id, disks):
             try:
                 await self._copy_disks(row, disks)
@@ -135,7 +135,7 @@ class MigrationSource:
                     await end_migration(self._context, row, await self._why_it_ended(vm_id, problem))
                     return
         await propose_until_known(
-            self._context, CompleteMigration(vm=vm_id, node=self._context.node, generation=row["generation"])
+            self._context, CompleteMigration(vm=vm_id, node=self._context.node, generation=row.generation)
         )
 
     async def _uses(self, vm: str, disks: tuple[NewDisk, ...]) -> bool:
@@ -144,8 +144,8 @@ class MigrationSource:
         domain = find_settled(await self._context.host.domains.observe(), vm)
         return domain is not None and domain.power is PowerState.PAUSED and new <= {disk.path for disk in domain.disks}
 
-    async def _copy_disks(self, row: Row, disks: tuple[NewDisk, ...]) -> None:
-        vm_id = row["vm"]
+    async def _copy_disks(self, row: Migration, disks: tuple[NewDisk, ...]) -> None:
+        vm_id = row.vm
         self._require_wanted(row)
         vm: DesiredVm = await self._context.read(
             lambda reader: next(vm for vm in desired_vms(reader, self._context) if vm.id == vm_id)
@@ -166,13 +166,13 @@ class MigrationSource:
                 await self._step_executor.run(vm, plans.EnsureVolume(volume))
         spec = DiskCopySpec(
             vm=vm_id,
-            generation=row["generation"],
+            generation=row.generation,
             disks={
                 self._context.host_path(disk.old_path): DiskSpec(self._context.host_path(disk.path), disk.format, "")
                 for disk in disks
             },
-            bandwidth_mib_s=row["bandwidth_mib_s"],
-            detect_zeroes=bool(row["detect_zeroes"]),
+            bandwidth_mib_s=row.bandwidth_mib_s,
+            detect_zeroes=row.detect_zeroes,
         )
         watcher = asyncio.create_task(self._watch_progress(vm_id))
         try:
@@ -190,8 +190,8 @@ class MigrationSource:
         domain = find_settled(await self._context.host.domains.observe(), vm)
         return domain is not None and domain.power is PowerState.STOPPED and domain.reason == "migrated"
 
-    def _require_wanted(self, row: Row) -> None:
-        if row["cancelled"]:
+    def _require_wanted(self, row: Migration) -> None:
+        if row.cancelled:
             raise _CANCELLED
         if self._context.host_shutdown.has_begun():
             raise host_shuts_down(self._context)
@@ -206,41 +206,41 @@ class MigrationSource:
         sql = "SELECT 1 FROM vm_migration WHERE vm = ? AND cancelled = 1"
         return await self._context.read(lambda reader: reader.one(sql, (vm,))) is not None
 
-    async def _copy(self, row: Row) -> None:
-        vm_id, migrations = row["vm"], self._context.host.migrations
+    async def _copy(self, row: Migration) -> None:
+        vm_id, migrations = row.vm, self._context.host.migrations
         self._require_wanted(row)
-        if (vm_id, row["generation"]) in self._begun:  # the new disks are no longer empty
+        if (vm_id, row.generation) in self._begun:  # the new disks are no longer empty
             raise _INTERRUPTED
-        self._begun.add((vm_id, row["generation"]))
+        self._begun.add((vm_id, row.generation))
 
         def load(reader: Reader) -> tuple[tuple[NewDisk, ...], str, Tuning | None]:
-            tuning = tunings_on(reader, row["target"]).get(vm_id)
-            return new_disks(reader, row, row["generation"]), api_address_of(reader, row["target"]), tuning
+            tuning = tunings_on(reader, row.target).get(vm_id)
+            return new_disks(reader, row, row.generation), api_address_of(reader, row.target), tuning
 
         disks, address, tuning = await self._context.read(load)
         spec = MigrationSpec(
             vm=vm_id,
-            generation=row["generation"],
+            generation=row.generation,
             # Replicated disks are on the target already.
             disks={
-                self._context.host_path(disk.old_path): path_on_host(disk.path, row["root"])
+                self._context.host_path(disk.old_path): path_on_host(disk.path, row.root)
                 for disk in disks
                 if not disk.is_replicated
             },
-            bandwidth_mib_s=row["bandwidth_mib_s"],
-            detect_zeroes=bool(row["detect_zeroes"]),
+            bandwidth_mib_s=row.bandwidth_mib_s,
+            detect_zeroes=row.detect_zeroes,
             root=str(self._context.settings.root),
-            target_root=row["root"],
+            target_root=row.root,
             tuning=tuning,
         )
         await migrations.prepare_source(vm_id)
         sockets = migrations.sockets(vm_id, is_target=False)
         channel = await ChannelProcess.start(
             self._context,
-            peer=row["target"],
+            peer=row.target,
             sockets=sockets,
             host=parse_host_port(address)[0],
-            port=row["port"],
+            port=row.port,
         )
         watcher = asyncio.create_task(self._watch_progress(vm_id))
         log = SerialLogSender(sockets[LOG_SOCKET], self._context.serial_log_path(vm_id))
@@ -262,14 +262,14 @@ class MigrationSource:
             self._context.host.migrations.send(spec), self._wait_until_left(spec.vm, is_replicated=not spec.disks)
         )
 
-    async def _send_snapshots(self, row: Row, socket: str) -> None:
-        vm = row["vm"]
+    async def _send_snapshots(self, row: Migration, socket: str) -> None:
+        vm = row.vm
 
         def load(reader: Reader) -> SnapshotFiles | None:
             if not (rows := snapshots_of(reader, vm)):
                 return None
             paths = (self._context.host_path(snapshot.memory_path) for snapshot in rows if snapshot.memory_path)
-            return snapshot_files(reader, desired_vm(reader, self._context, vm), paths, row["bandwidth_mib_s"])
+            return snapshot_files(reader, desired_vm(reader, self._context, vm), paths, row.bandwidth_mib_s)
 
         def show(percent: int) -> None:
             self._context.progress[vm] = percent

@@ -14,11 +14,12 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import Vm, disks_of, find_observed
 from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.service import (
     OperationStarted,
@@ -37,21 +38,21 @@ def placement_request(
 ) -> PlacementRequest:
     """What the VM needs on another node. ``live``: its guest continues there, and does not only boot. Raises
     Conflict ``migration-unsupported``."""
-    disks = db.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (row.id,))
-    if row.adopted or any(not disk["pool"] for disk in disks):
+    disks = disks_of(db, row.id)
+    if row.adopted or any(not disk.pool for disk in disks):
         raise Conflict(
             "migration-unsupported",
             f"cannot migrate VM {row.name}: it was adopted, and its disks are outside all storage pools",
         )
     if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
         require_no_snapshots(db, row, "move to LVM")
-    if db.level > 1 and db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
+    if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
         detail = f"cannot move VM {row.name}: it has new devices that need a restart"
         raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
     request = PlacementRequest(
         memory_bytes=row.memory_bytes,
-        disk_bytes=sum(disk["size_bytes"] for disk in disks) + snapshot_bytes(db, row),
-        pool=pool or disks[0]["pool"],
+        disk_bytes=sum(disk.size_bytes for disk in disks) + snapshot_bytes(db, row),
+        pool=pool or disks[0].pool,
         firmware=row.firmware,
         node=target,
         group=row.anti_affinity,
@@ -109,12 +110,12 @@ def start_migration(
     if reason := address_conflict(tx, vm, target):
         raise Conflict("address-taken", f"cannot migrate VM {row.name}: {reason}")
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
-    disks = tx.all("SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
-    pool = pool or disks[0]["pool"]
+    disks = disks_of(tx, vm)
+    pool = pool or disks[0].pool
     needs_images = default_format(storage.get_pool(tx, pool).path) == "qcow2"  # elsewhere it gets full copies
     for disk in disks:
-        if disk["image"] and not disk["full_copy"] and needs_images:
-            images.request_copy(tx, disk["image"], target)
+        if disk.image and not disk.full_copy and needs_images:
+            images.request_copy(tx, disk.image, target)
     if iso := get_options(tx, vm).iso:
         images.request_copy(tx, iso, target)
     _insert_migration(
@@ -127,7 +128,7 @@ def start_migration(
         bandwidth_mib_s=bandwidth_mib_s,
         memory_bytes=row.memory_bytes,
         vcpu=row.vcpu,
-        disk_bytes=0 if is_replicated else sum(disk["size_bytes"] for disk in disks) + snapshot_bytes(tx, row),
+        disk_bytes=0 if is_replicated else sum(disk.size_bytes for disk in disks) + snapshot_bytes(tx, row),
     )
     names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
     step = message("step.target-prepares", node=names["target"]).stored_text
@@ -172,7 +173,11 @@ def start_disk_copy(
 def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
     """The node to which a VM with replicated disks can move."""
     others = [node for node in replicas.replica_nodes(tx, row.id) if node != row.node]
-    found = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0])) if others else None
+    found = (
+        tx.load_one(ObservedCopy, "SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0]))
+        if others
+        else None
+    )
     names = replicas.replica_names(tx, row.id)
     if pool or target not in ("", *others):
         raise Conflict(
@@ -180,8 +185,8 @@ def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
             f"cannot migrate VM {row.name} there: its disks are replicated on {names}",
             hint=f"end the replication first: girginosvm ha unprepare {row.name}",
         )
-    if found is None or (found["disk"], found["connection"]) != ("up-to-date", "connected"):
-        state = found["disk"] if found else "missing"
+    if found is None or (found.disk, found.connection) != ("up-to-date", "connected"):
+        state = found.disk if found else "missing"
         detail = f"cannot migrate VM {row.name} now: the other copy of its disks is {state}"
         raise Unavailable(
             "replica-outdated", detail, hint="girginosvm drbd status shows the progress", retry_after_s=10
@@ -239,14 +244,14 @@ def address_conflict(db: Reader | Tx, vm: str, node: str) -> str:
 
 
 def _require_running(tx: Tx, row: Vm) -> None:
-    found = tx.one("SELECT * FROM vm_found WHERE vm = ?", (row.id,))
-    if row.power != "on" or found is None or found["state"] != "running":
+    found = find_observed(tx, row.id)
+    if row.power != "on" or found is None or found.state != "running":
         raise Conflict(
             "vm-off",
             f"cannot migrate VM {row.name}: it is not running",
             hint=f"start it first: girginosvm vm start {row.name}",
         )
-    if found["generation"] < row.generation:
+    if found.generation < row.generation:
         detail = f"cannot migrate VM {row.name} yet: its last request has not been carried out"
         raise Unavailable("vm-busy", detail, retry_after_s=2)
     if node := nodes.unreachable_name(tx, row.node):

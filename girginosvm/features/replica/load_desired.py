@@ -7,26 +7,53 @@ import msgspec
 from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.features.context import NodeContext
-from girginosvm.features.ha.policy import Policy, has_enough_nodes, load_policy
 from girginosvm.features.network.service import routed_addresses
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.failover_policy import Policy, has_enough_nodes, load_policy
 from girginosvm.features.replica.plan import DesiredReplica
+from girginosvm.features.replica.records import ObservedCopy, ReplicaSet
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Record
+
+
+class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
+    """This node's copy of the disks of a VM. ``vm_node`` is empty if the VM was deleted."""
+
+    removing: bool
+    keeps: bool
+    created: bool
+    detached: bool
+    vm_node: str
+    can_be_protected: bool
+    moves: bool
+
+
+class _Peer(Record, frozen=True, kw_only=True):
+    node: str
+    number: int
+    address: str
+    api: str
+
+
+class _Disk(Record, frozen=True, kw_only=True):
+    n: int
+    minor: int
+    backing: str
+    size_bytes: int
+    pool_path: str
 
 
 class ReplicaRows(msgspec.Struct, frozen=True):
     """What the database has of the copies on a node: what is desired, and the last report on each."""
 
     desired: tuple[DesiredReplica, ...] = ()
-    reports: dict[str, Row] = {}
+    reports: dict[str, ObservedCopy] = {}
 
 
 def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
     """All copies on the context's node, in order of VM. Secrets are still encrypted, and addresses may be names."""
-    if reader.level < 2:
-        return ReplicaRows()
-    rows = reader.all(
+    rows = reader.load(
+        _OwnCopy,
         "SELECT r.*, s.name, s.port, s.secret, s.attempt, s.discards, s.forced, s.protected, s.epoch, "
         "ifnull(vm.node, '') AS vm_node, "
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
@@ -35,22 +62,24 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? ORDER BY r.vm",
         (context.node,),
     )
-    reports = reader.all("SELECT * FROM replica_found WHERE node = ? ORDER BY vm", (context.node,))
-    found = {row["vm"]: row for row in reports}
+    reports = reader.load(ObservedCopy, "SELECT * FROM replica_found WHERE node = ? ORDER BY vm", (context.node,))
+    found = {row.vm: row for row in reports}
     policy = load_policy(reader)
     policy = msgspec.structs.replace(policy, armed=policy.armed and has_enough_nodes(reader))
     return ReplicaRows(tuple(_desired(reader, context, row, policy) for row in rows), found)
 
 
-def _desired(reader: Reader, context: NodeContext, row: Row, policy: Policy) -> DesiredReplica:
-    vm = row["vm"]
+def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy) -> DesiredReplica:
+    vm = row.vm
     # After a recovery of the cluster, the other copy can be on a node that is no longer a member.
-    copies = reader.all(
+    copies = reader.load(
+        _Peer,
         "SELECT node, number, address, api FROM replica JOIN member ON member.id = replica.node "
         "WHERE vm = ? AND removing = 0 ORDER BY number",
         (vm,),
     )
-    disks = reader.all(
+    disks = reader.load(
+        _Disk,
         "SELECT d.*, ifnull(pool.path, '') AS pool_path FROM replica_disk d LEFT JOIN pool ON pool.id = d.pool "
         "WHERE vm = ? ORDER BY n",
         (vm,),
@@ -58,40 +87,39 @@ def _desired(reader: Reader, context: NodeContext, row: Row, policy: Policy) -> 
     spec = ReplicaSpec(
         vm=vm,
         node=context.node,
-        nodes=tuple(ReplicaNode(copy["node"], copy["number"], copy["api"]) for copy in copies),
-        port=row["port"],
-        secret=row["secret"],
+        nodes=tuple(ReplicaNode(copy.node, copy.number, copy.api) for copy in copies),
+        port=row.port,
+        secret=row.secret,
         disks=tuple(
-            ReplicaDisk(disk["n"], disk["minor"], context.host_path(disk["backing"]), disk["size_bytes"])
-            for disk in disks
+            ReplicaDisk(disk.n, disk.minor, context.host_path(disk.backing), disk.size_bytes) for disk in disks
         ),
     )
     lease = LeaseSpec(
         vm=vm,
         role="none",
-        address=next((copy["address"] for copy in copies if copy["node"] == context.node), ""),
-        peer_address=next((copy["address"] for copy in copies if copy["node"] != context.node), ""),
+        address=next((copy.address for copy in copies if copy.node == context.node), ""),
+        peer_address=next((copy.address for copy in copies if copy.node != context.node), ""),
         secret="",
-        taps=tuple(nic["tap"] for nic in reader.all("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
+        taps=tuple(reader.column("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
         routed=routed_addresses(reader, vm),
         wait_ms=policy.stale_after_s * 1000,
     )
     return DesiredReplica(
         spec=spec,
-        pools=tuple(context.host_path(disk["pool_path"]) for disk in disks),
-        name=row["name"],
-        is_removed=bool(row["removing"]),
-        is_kept=bool(row["keeps"]),
-        has_vm=row["vm_node"] == context.node,
-        has_two_primaries=bool(row["moves"]),
+        pools=tuple(context.host_path(disk.pool_path) for disk in disks),
+        name=row.name,
+        is_removed=row.removing,
+        is_kept=row.keeps,
+        has_vm=row.vm_node == context.node,
+        has_two_primaries=row.moves,
         is_new=not replicas.uses_replicas(reader, vm),
-        is_known=bool(row["created"]),
-        was_detached=bool(row["detached"]),
-        attempt=row["attempt"],
-        discarded_node=row["discards"],
-        is_forced=row["forced"] == context.node == row["vm_node"] and not row["moves"],
-        wants_protection=policy.armed and bool(row["can_be_protected"]),
-        is_protected=bool(row["protected"]),
-        epoch=row["epoch"],
+        is_known=row.created,
+        was_detached=row.detached,
+        attempt=row.attempt,
+        discarded_node=row.discards,
+        is_forced=row.forced == context.node == row.vm_node and not row.moves,
+        wants_protection=policy.armed and row.can_be_protected,
+        is_protected=row.protected,
+        epoch=row.epoch,
         lease=lease,
     )

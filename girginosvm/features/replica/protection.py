@@ -15,14 +15,16 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.records import ReplicaSet
 from girginosvm.features.replica.reports import Node, Vm
-from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
-def _own_replica_set(tx: Tx, vm: str, node: str) -> Row:
+def _own_replica_set(tx: Tx, vm: str, node: str) -> ReplicaSet:
     nodes.require_own_node(tx, node)
-    row = tx.one("SELECT s.* FROM replica_set s JOIN vm ON vm.id = s.vm WHERE s.vm = ? AND vm.node = ?", (vm, node))
+    row = tx.load_one(
+        ReplicaSet, "SELECT s.* FROM replica_set s JOIN vm ON vm.id = s.vm WHERE s.vm = ? AND vm.node = ?", (vm, node)
+    )
     if row is None:
         raise PreconditionFailed("generation-stale", f"VM {vm} is no longer on node {nodes.node_name(tx, node)}")
     return row
@@ -45,10 +47,10 @@ class ReportProtected(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         row = _own_replica_set(tx, self.vm, self.node)
-        if row["epoch"] != self.epoch:  # the node may have written alone since
+        if row.epoch != self.epoch:  # the node may have written alone since
             return {"accepted": False}
         tx.execute("UPDATE replica_set SET protected = 1, epoch = epoch + 1 WHERE vm = ?", (self.vm,))
-        tx.event("vm.protected", "vm", self.vm, event_text("vm.protected", name=row["name"]))
+        tx.event("vm.protected", "vm", self.vm, event_text("vm.protected", name=row.name))
         return {"accepted": True}
 
 

@@ -9,9 +9,9 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.responses import Replica, Replicas
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
-from girginosvm.state.sqlite import Row
+from girginosvm.state.records import Record
 
 _SQL: Final = """
 SELECT r.vm || ' ' || r.node AS id, s.created_index, r.vm AS vm_id, ifnull(vm.name, s.name) AS vm_name, r.node,
@@ -33,6 +33,22 @@ _COLUMNS: Final = {
 }
 
 
+class _ListedCopy(Record, frozen=True, kw_only=True):
+    id: str
+    vm_name: str
+    vm_id: str
+    node: str
+    node_name: str
+    removing: bool
+    has_vm: bool
+    disk: str
+    connection: str
+    synced_percent: int
+    changed_bytes: int
+    problem: str
+    at_ms: int
+
+
 @action(
     "GET /v1/replicas",
     cli="drbd status",
@@ -46,26 +62,24 @@ class ListReplicas(ListQuery, frozen=True, kw_only=True):
     as that copy is up to date."""
 
     def fetch(self, reader: Reader) -> Replicas:
-        if reader.level < 2:
-            return Replicas([], "", reader.applied_index)
-        rows, cursor = fetch_page(reader, _SQL, _COLUMNS, self)
+        rows, cursor = load_page(_ListedCopy, reader, _SQL, _COLUMNS, self)
         stale = nodes.stale_nodes(reader)
         return Replicas([_to_response(reader, row, stale) for row in rows], cursor, reader.applied_index)
 
 
-def _to_response(reader: Reader, row: Row, stale: frozenset[str]) -> Replica:
-    is_stale = row["node"] in stale
+def _to_response(reader: Reader, row: _ListedCopy, stale: frozenset[str]) -> Replica:
+    is_stale = row.node in stale
     return Replica(
-        id=row["id"],
-        vm=row["vm_name"],
-        vm_id=row["vm_id"],
-        node=row["node_name"],
-        role="removing" if row["removing"] else "primary" if row["has_vm"] else "secondary",
-        disk=row["disk"],
-        connection="unknown" if is_stale else row["connection"],
-        synced_percent=row["synced_percent"],
-        changed_bytes=row["changed_bytes"],
-        problem=row["problem"],
-        since=rfc3339(row["at_ms"]) if row["at_ms"] else "",
-        devices=list(replicas.device_paths(reader, row["vm_id"]).values()),
+        id=row.id,
+        vm=row.vm_name,
+        vm_id=row.vm_id,
+        node=row.node_name,
+        role="removing" if row.removing else "primary" if row.has_vm else "secondary",
+        disk=row.disk,
+        connection="unknown" if is_stale else row.connection,
+        synced_percent=row.synced_percent,
+        changed_bytes=row.changed_bytes,
+        problem=row.problem,
+        since=rfc3339(row.at_ms) if row.at_ms else "",
+        devices=list(replicas.device_paths(reader, row.vm_id).values()),
     )

@@ -13,10 +13,10 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.load_desired import ReplicaRows, load_replicas
 from girginosvm.features.replica.plan import DesiredReplica, LocalState
+from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.replica.reports import ReportReplica
 from girginosvm.features.replica.step_executor import run_step
 from girginosvm.features.work_queue import WorkQueue
-from girginosvm.state.sqlite import Row
 
 # Progress of a synchronization is reported in steps, since each report is an entry of the log.
 _PERCENT_STEP: Final = 5
@@ -125,14 +125,14 @@ class ReplicaReconciler:
         self._problems.pop(vm, None)
 
     def _report_if_changed(
-        self, desired: DesiredReplica, replica: ObservedReplica | None, before: Row | None, queue: WorkQueue
+        self, desired: DesiredReplica, replica: ObservedReplica | None, before: ObservedCopy | None, queue: WorkQueue
     ) -> None:
         vm = desired.spec.vm
         subject, problem = f"{vm} report", self._problems.get(vm)
         if desired.is_removed or subject in queue.active() or (replica is None and problem is None):
             return
         report = _report(self._context.node, vm, replica, problem)
-        if before is None or any(getattr(report, name) != before[name] for name in _REPORTED):
+        if before is None or any(getattr(report, name) != getattr(before, name) for name in _REPORTED):
             queue.submit(subject, partial(self._propose, report))
 
     async def _propose(self, report: ReportReplica) -> None:

@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.storage import service as storage
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
@@ -120,19 +121,10 @@ class ReportReplicaRemoved(Command, frozen=True, kw_only=True):
         row = tx.one("SELECT * FROM replica WHERE vm = ? AND node = ? AND removing = 1", (self.vm, self.node))
         if row is None:
             return {"vm": self.vm}
-        name = tx.all("SELECT name FROM replica_set WHERE vm = ?", (self.vm,))[0]["name"]
+        name = tx.value("SELECT name FROM replica_set WHERE vm = ?", (self.vm,))
         for disk in tx.all("SELECT * FROM replica_disk WHERE vm = ? ORDER BY n", (self.vm,)) if row["keeps"] else ():
-            tx.insert(
-                "disk_kept",
-                id=tx.new_id(),
-                created_index=tx.index,
-                path=disk["backing"],
-                pool=disk["pool"],
-                node=self.node,
-                size_bytes=disk["size_bytes"],
-                image="",
-                vm_name=name,
-                at_ms=tx.log_time_ms,
+            storage.insert_retained_disk(
+                tx, self.node, disk["backing"], pool=disk["pool"], size_bytes=disk["size_bytes"], image="", vm_name=name
             )
         tx.execute("DELETE FROM replica WHERE vm = ? AND node = ?", (self.vm, self.node))
         nodes.delete_report_numbers(tx, f"replica {self.vm}")

@@ -46,8 +46,8 @@ def uses_replicas(db: Reader | Tx, vm: str) -> bool:
 
 def replica_nodes(db: Reader | Tx, vm: str) -> tuple[str, ...]:
     """The nodes with a copy of the VM's disks."""
-    rows = db.all("SELECT node FROM replica WHERE vm = ? AND removing = 0 ORDER BY number", (vm,))
-    return tuple(row["node"] for row in rows)
+    rows = db.column("SELECT node FROM replica WHERE vm = ? AND removing = 0 ORDER BY number", (vm,))
+    return tuple(rows)
 
 
 def replica_names(db: Reader | Tx, vm: str) -> str:
@@ -57,32 +57,32 @@ def replica_names(db: Reader | Tx, vm: str) -> str:
 
 def names_of_vms_with_copy(db: Reader | Tx, node: str) -> tuple[str, ...]:
     """The names of the VMs of which a node has a copy, on whichever node they run."""
-    rows = db.all(
+    rows = db.column(
         "SELECT s.name FROM replica JOIN replica_set s ON s.vm = replica.vm WHERE node = ? ORDER BY s.name, s.vm",
         (node,),
     )
-    return tuple(row["name"] for row in rows)
+    return tuple(rows)
 
 
 def names_of_separated_vms(reader: Reader, node: str) -> tuple[str, ...]:
     """The names of the VMs of which a node has a copy that is not connected to an equal one."""
-    rows = reader.all(
+    rows = reader.column(
         "SELECT s.name FROM replica r JOIN replica_set s ON s.vm = r.vm LEFT JOIN replica_found f ON f.vm = r.vm "
         "AND f.node = r.node WHERE r.node = ? AND removing = 0 AND (ifnull(f.disk, '') <> 'up-to-date' "
         "OR f.connection <> 'connected') ORDER BY s.name, s.vm",
         (node,),
     )
-    return tuple(row["name"] for row in rows)
+    return tuple(rows)
 
 
 def names_of_vms_to_take_over(db: Reader | Tx, node: str) -> tuple[str, ...]:
     """The names of the VMs on a node whose disks another node has, too."""
-    rows = db.all(
+    rows = db.column(
         "SELECT name FROM vm WHERE node = ? AND EXISTS (SELECT 1 FROM replica r WHERE r.vm = vm.id "
         "AND r.node <> vm.node AND removing = 0) ORDER BY name, id",
         (node,),
     )
-    return tuple(row["name"] for row in rows)
+    return tuple(rows)
 
 
 def end_protection(tx: Tx, vm: str) -> None:
@@ -95,6 +95,21 @@ def end_protection(tx: Tx, vm: str) -> None:
 def discard_copy(tx: Tx, vm: str, node: str) -> None:
     """Connect the copies again, and overwrite the one on ``node`` where they differ. Empty: overwrite neither."""
     tx.execute("UPDATE replica_set SET attempt = attempt + 1, discards = ? WHERE vm = ?", (node, vm))
+
+
+def reconnect(tx: Tx, vm: str) -> int:
+    """Connect the copies of a VM again, or those of all VMs if ``vm`` is empty. Returns the number of VMs."""
+    return tx.execute("UPDATE replica_set SET attempt = attempt + 1 WHERE ? IN ('', vm)", (vm,))
+
+
+def force_primary(tx: Tx, vm: str, node: str) -> None:
+    """Allow ``node`` to use its copy once, although it may lack writes. An empty ``node`` withdraws that."""
+    tx.execute("UPDATE replica_set SET forced = ? WHERE vm = ?", (node, vm))
+
+
+def distrust_all_copies(tx: Tx) -> None:
+    """End the protection of all VMs, and forget which copies may be overwritten."""
+    tx.execute("UPDATE replica_set SET protected = 0, epoch = epoch + 1, discards = ''")
 
 
 def remove_replicas(tx: Tx, vm: str) -> None:

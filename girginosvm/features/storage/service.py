@@ -71,18 +71,9 @@ def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, ima
     # A VM that was adopted with a retained disk before version 2 has left the disk's row, with the image that it
     # needs.
     before = remove_retained_disk(tx, node, path) if tx.version > 1 else None
-    tx.insert(
-        "disk_kept",
-        id=tx.new_id(),
-        created_index=tx.index,
-        path=path,
-        pool=pool or (before.pool if before else ""),
-        node=node,
-        size_bytes=max(size_bytes, before.size_bytes if before else 0),
-        image=image or (before.image if before else ""),
-        vm_name=vm_name,
-        at_ms=tx.log_time_ms,
-    )
+    if before is not None:
+        pool, size_bytes, image = pool or before.pool, max(size_bytes, before.size_bytes), image or before.image
+    insert_retained_disk(tx, node, path, pool=pool, size_bytes=size_bytes, image=image, vm_name=vm_name)
 
 
 def purge_disk(tx: Tx, node: str, path: str) -> None:
@@ -125,3 +116,19 @@ def reported_pools(reader: Reader, node: str) -> tuple[PoolReport, ...]:
         (node,),
     )
     return tuple(reports)
+
+
+def insert_retained_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str) -> None:
+    """List a disk that no VM has any more. ``image`` is the one that it needs as a linked clone, or empty."""
+    tx.insert(
+        "disk_kept",
+        id=tx.new_id(),
+        created_index=tx.index,
+        path=path,
+        pool=pool,
+        node=node,
+        size_bytes=size_bytes,
+        image=image,
+        vm_name=vm_name,
+        at_ms=tx.log_time_ms,
+    )

@@ -124,3 +124,16 @@ def insert_nic(tx: Tx, nic: Nic) -> None:
 def delete_nic(tx: Tx, mac: str) -> None:
     """Delete a network interface."""
     tx.execute("DELETE FROM vm_nic WHERE mac = ?", (mac,))
+
+
+def move_disk(tx: Tx, vm: str, n: int, pool: str, path: str, disk_format: str, *, is_whole: bool) -> None:
+    """Record that a disk was copied to another volume. ``is_whole``: the copy no longer needs its image."""
+    tx.execute(
+        "UPDATE vm_disk SET pool = ?, path = ?, format = ?, full_copy = max(full_copy, ?) WHERE vm = ? AND n = ?",
+        (pool, path, disk_format, int(is_whole), vm, n),
+    )
+
+
+def assume_state(tx: Tx, vm: str, state: str, reason: str) -> None:
+    """Set the observed state of a VM that has just moved, until its new node reports."""
+    tx.execute("UPDATE vm_found SET state = ?, reason = ? WHERE vm = ?", (state, reason, vm))

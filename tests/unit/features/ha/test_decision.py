@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from girginosvm.features.ha.decision import FailoverFacts, decide, obstacles
-from girginosvm.features.ha.policy import Policy, load_policy
 from girginosvm.features.ha.policy_commands import DisarmHa, ReportHaSettings
+from girginosvm.features.replica.failover_policy import Policy, load_policy
 from tests.support.feature_engine import NODE
 
 ARMED = Policy(armed=True)

@@ -5,10 +5,10 @@ import pytest
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ha.facts import vms_of_unreachable_nodes
 from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.policy_commands import ReportHaSettings, SetPriority
 from girginosvm.features.migration.reports import CompleteMigration
 from girginosvm.features.node.commands import ReportReachability
+from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.node_records import create_cluster, create_vm
@@ -36,8 +36,8 @@ def decide_after(engine, seconds):
     """The standby node asks for each VM. Returns the reason of each decision, by VM."""
     engine.ahead_ms += seconds * 1000
     for row in vms_of_unreachable_nodes(engine.reader, STANDBY):
-        facts = {"epoch": row["epoch"], "disk": "up-to-date", "connected": False, "lease_left_ms": 0}
-        engine.run(DecideFailover(vm=row["id"], node=STANDBY, **facts))
+        facts = {"epoch": row.epoch, "disk": "up-to-date", "connected": False, "lease_left_ms": 0}
+        engine.run(DecideFailover(vm=row.id, node=STANDBY, **facts))
     rows = engine.rows("SELECT name, reason ->> 'code' AS code FROM ha_decision ORDER BY number")
     return {row["name"]: row["code"].removeprefix("ha.") for row in rows}
 

@@ -16,7 +16,6 @@ from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.policy import Policy
 from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
@@ -29,6 +28,7 @@ from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
 from girginosvm.features.schedule.commands import RunSchedule

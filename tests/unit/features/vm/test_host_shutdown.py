@@ -23,7 +23,7 @@ async def test_no_guest_starts_until_the_shutdown_is_over(harness: ReconcilerHar
     await harness.wait_for(lambda: harness.row(waiting, new), "the new VM to wait")
     await harness.wait_for(lambda: state(harness, old) == "stopped", "the report of the old VM")
     assert (events_of(harness, old)[-1], events_of(harness, new)) == ("stopped", ["defined"])
-    assert load_vm(harness.engine.reader, old)["running"]  # so its standby node would take it over
+    assert load_vm(harness.engine.reader, old).running  # so its standby node would take it over
 
     shutil.rmtree(harness.context.settings.runtime_path("shutdown"))
     harness.trigger()

@@ -1,0 +1,32 @@
+"""The rows of migrations, and of what they leave on a node, as records."""
+
+from girginosvm.features.vm.records import LeftoverKind
+from girginosvm.state.records import Record
+
+
+class Migration(Record, frozen=True, kw_only=True):
+    """A VM that moves to another node, or to other disks if ``source`` and ``target`` are the same."""
+
+    vm: str
+    source: str
+    target: str
+    state: str  # preparing or copying
+    pool: str  # of the new disks
+    port: int
+    root: str
+    detect_zeroes: bool
+    bandwidth_mib_s: int
+    cancelled: bool
+    generation: int  # of the VM, which keeps it until the migration ends
+
+
+class Leftover(Record, frozen=True, kw_only=True, rename={"kind": "moved"}):
+    """What a node has to delete of a VM. ``is_gone``: the VM is no longer in the cluster."""
+
+    node: str
+    vm: str
+    name: str
+    generation: int
+    disks: str  # a list of ``LeftoverDisk`` in JSON
+    kind: LeftoverKind
+    is_gone: bool = False

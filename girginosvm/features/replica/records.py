@@ -1,0 +1,31 @@
+"""The rows of replicated disks as records. ``schema.py`` explains their columns."""
+
+from girginosvm.state.records import Record
+
+
+class ReplicaSet(Record, frozen=True, kw_only=True):
+    """What the copies of the disks of a VM have in common."""
+
+    vm: str
+    name: str
+    port: int
+    secret: str
+    attempt: int
+    discards: str
+    forced: str
+    protected: bool
+    epoch: int
+
+
+class ObservedCopy(Record, frozen=True, kw_only=True):
+    """The state of one node's copy as that node has last reported it."""
+
+    vm: str
+    node: str
+    is_primary: bool
+    disk: str
+    connection: str
+    synced_percent: int
+    changed_bytes: int
+    problem_code: str
+    problem: str

@@ -1,4 +1,4 @@
-"""Queries for the event log. The state layer owns the event table and chains its rows by hash."""
+"""These queries list, stream and verify the event log. The state layer owns its table and chains the rows by hash."""
 
 from typing import Annotated, ClassVar, Final
 
@@ -15,8 +15,9 @@ from girginosvm.features.event.service import Retention, retention
 from girginosvm.features.node import service as nodes
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.event_chain import ChainPosition
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.sqlite import SHOWN_EVENT
 
 COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "why")} | {
@@ -31,6 +32,21 @@ _KIND_PERMISSIONS: Final = {
     "membership.token-created": "membership.token",
     "membership.token-revoked": "membership.token",
 }
+
+
+class _StoredEvent(Record, frozen=True, kw_only=True, rename={"resource": "noun", "reason": "why"}):
+    id: str
+    log_index: int
+    at_ms: int
+    kind: str
+    resource: str
+    subject_id: str
+    text: str
+    actor: str
+    actor_name: str
+    address: str
+    reason: str
+    node: str
 
 
 def visible_events(events: tuple[Event, ...], role: Role) -> tuple[Event, ...]:
@@ -51,30 +67,30 @@ def _hidden_resources_and_kinds(role: Role) -> tuple[tuple[str, ...], tuple[str,
     return resources, kinds
 
 
-def _to_events(reader: Reader, rows: list[dict[str, object]]) -> tuple[Event, ...]:
+def _to_events(reader: Reader, rows: list[_StoredEvent]) -> tuple[Event, ...]:
     """Convert rows to responses, with node names instead of node IDs."""
-    actors = [(str(row["actor"]), str(row["actor_name"])) for row in rows]
+    actors = [(row.actor, row.actor_name) for row in rows]
     kinds = {actor: auth.actor_kind(reader, *actor) for actor in sorted(set(actors))}
-    names = {node: nodes.node_name(reader, node) for node in sorted({str(row["node"]) for row in rows})}
-    return tuple(_to_event(row, kinds[actor], names[str(row["node"])]) for row, actor in zip(rows, actors, strict=True))
+    names = {node: nodes.node_name(reader, node) for node in sorted({row.node for row in rows})}
+    return tuple(_to_event(row, kinds[actor], names[row.node]) for row, actor in zip(rows, actors, strict=True))
 
 
-def _to_event(row: dict[str, object], actor_kind: str, node: str) -> Event:
-    kind, text = str(row["kind"]), str(row["text"])
+def _to_event(row: _StoredEvent, actor_kind: str, node: str) -> Event:
+    kind, text = row.kind, row.text
     message = decode_message(text, f"event.{kind}")
     return Event(
-        id=str(row["id"]),
-        index=int(str(row["log_index"])),
-        at=rfc3339(int(str(row["at_ms"]))),
+        id=row.id,
+        index=row.log_index,
+        at=rfc3339(row.at_ms),
         kind=kind,
-        noun=str(row["noun"]),
-        subject_id=str(row["subject_id"]),
+        noun=row.resource,
+        subject_id=row.subject_id,
         text=message.text if message else text,
         text_said=message,
-        actor=str(row["actor_name"]),
-        why=str(row["why"]),
+        actor=row.actor_name,
+        why=row.reason,
         actor_kind=actor_kind,
-        actor_address=str(row["address"]),
+        actor_address=row.address,
         node=node,
     )
 
@@ -82,7 +98,7 @@ def _to_event(row: dict[str, object], actor_kind: str, node: str) -> Event:
 def events_of_entry(reader: Reader, index: int, limit: int = 500) -> tuple[Event, ...]:
     """Return the events of one log entry in order, for the live stream."""
     sql = "SELECT * FROM event WHERE log_index = ? ORDER BY n LIMIT ?"
-    return _to_events(reader, reader.all(sql, (index, limit)))
+    return _to_events(reader, reader.load(_StoredEvent, sql, (index, limit)))
 
 
 @action(
@@ -98,7 +114,7 @@ class ListEvents(ListQuery, frozen=True, kw_only=True):
         sql = "SELECT *, log_index AS created_index FROM event"
         if resources or kinds:
             sql += f" WHERE noun NOT IN ({placeholders[0]}) AND kind NOT IN ({placeholders[1]})"
-        rows, next_cursor = fetch_page(reader, sql, COLUMNS, self, sql_params=(*resources, *kinds))
+        rows, next_cursor = load_page(_StoredEvent, reader, sql, COLUMNS, self, sql_params=(*resources, *kinds))
         return Events(list(visible_events(_to_events(reader, rows), reader.role)), next_cursor, reader.applied_index)
 
 

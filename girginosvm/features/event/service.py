@@ -43,5 +43,5 @@ def has_expired(reader: Reader, before_ms: int) -> bool:
 
     Each deletion writes an event itself, so deleting events one by one would never shorten the log.
     """
-    row = reader.one("SELECT at_ms FROM event ORDER BY log_index, n LIMIT 1 OFFSET ?", (PRUNE_BATCH - 1,))
-    return row is not None and row["at_ms"] < before_ms
+    at_ms = reader.value("SELECT at_ms FROM event ORDER BY log_index, n LIMIT 1 OFFSET ?", (PRUNE_BATCH - 1,))
+    return at_ms is not None and at_ms < before_ms

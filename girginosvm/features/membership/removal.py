@@ -9,11 +9,12 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.center import service as centers
-from girginosvm.features.membership import service
+from girginosvm.features.membership import legacy, service
 from girginosvm.features.membership.removal_preview import check_removable
 from girginosvm.features.membership.responses import RemovalResult
 from girginosvm.features.node import service as nodes
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 @action(
@@ -47,7 +48,10 @@ class RemoveMember(Command, frozen=True, kw_only=True):
             service.remove_member(tx, self.member, name, tx.reason)
         text = event_text("membership.removed.lost" if vms else "membership.removed", name=name, names=", ".join(vms))
         tx.event("membership.removed", "membership", self.member, encode_message(text, tx.level, max_length=2000))
-        if tx.version == 1:
-            return RemovalResult(self.member, name, vms)
-        unreachable = tx.all("SELECT m.name FROM member m JOIN node_away a ON a.node = m.id ORDER BY m.name")
-        return RemovalResult(self.member, name, vms, tuple(row["name"] for row in unreachable))
+        return RemovalResult(self.member, name, vms, _unreachable_members(tx))
+
+
+@since(version=2, before=legacy.name_no_members)
+def _unreachable_members(tx: Tx) -> tuple[str, ...]:
+    """Return the names of the members that the CA rotation after a removal has to wait for."""
+    return tuple(tx.column("SELECT m.name FROM member m JOIN node_away a ON a.node = m.id ORDER BY m.name"))

@@ -10,9 +10,12 @@ import msgspec
 from girginosvm.core.errors import InUse, NotFound, Problem, SafetyCheckFailed
 from girginosvm.features.center import service as centers
 from girginosvm.features.membership.cluster_view import ClusterView, has_majority
+from girginosvm.features.membership.records import find_former_member, find_member
 from girginosvm.features.membership.responses import LostVm
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.records import find_node
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 
 _MAX_LISTED_NAMES: Final = 10
@@ -27,17 +30,23 @@ class RemovalImpact(msgspec.Struct, frozen=True):
     machines: list[LostVm]
 
 
+class _VmOnNode(Record, frozen=True, kw_only=True):
+    name: str
+    state: str
+    addresses: str  # separated by spaces
+
+
 def removed_name(db: Reader | Tx, member: str) -> tuple[str, bool]:
     """Return the name of a member, and whether it was declared lost and only its data is left.
 
     Raises NotFound ``member-missing``.
     """
-    row = db.one("SELECT name FROM member WHERE id = ?", (member,))
-    former = None if row else db.one("SELECT name FROM member_gone WHERE id = ?", (member,))
-    row = row or (former if former and db.one("SELECT 1 FROM node WHERE id = ?", (member,)) else None)
-    if row is None:
+    if present := find_member(db, member):
+        return present.name, False
+    former = find_former_member(db, member)
+    if former is None or find_node(db, member) is None:
         raise NotFound("member-missing", f"node {member} is not a member of the cluster")
-    return str(row["name"]), former is not None
+    return former.name, True
 
 
 def check_removable(db: Reader | Tx, member: str, *, lost: bool) -> str:
@@ -75,13 +84,14 @@ def removal_impact(reader: Reader, member: str, *, is_current: bool = True) -> R
 
     ``is_current``: the recorded states of its VMs are up to date.
     """
-    vms = reader.all(
+    vms = reader.load(
+        _VmOnNode,
         "SELECT vm.name, ifnull(f.state, '') AS state, "
         "ifnull((SELECT group_concat(text, ' ') FROM lease WHERE lease.vm = vm.id), '') AS addresses "
         "FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.node = ? ORDER BY vm.name, vm.id",
         (member,),
     )
-    images = reader.all(
+    images = reader.column(
         "SELECT name FROM image JOIN image_copy c ON c.image = image.id AND c.node = ? AND c.state = 'ready' "
         "WHERE NOT EXISTS (SELECT 1 FROM image_copy o WHERE o.image = image.id AND o.node <> ? AND o.state = 'ready') "
         "ORDER BY name",
@@ -89,9 +99,9 @@ def removal_impact(reader: Reader, member: str, *, is_current: bool = True) -> R
     )
     return RemovalImpact(
         center=centers.get_center(reader, member).public_url,
-        disks=[row["path"] for row in reader.all("SELECT path FROM disk_kept WHERE node = ? ORDER BY path", (member,))],
-        images=[row["name"] for row in images],
-        machines=[LostVm(row["name"], row["state"] or "building", row["addresses"].split(), is_current) for row in vms],
+        disks=reader.column("SELECT path FROM disk_kept WHERE node = ? ORDER BY path", (member,)),
+        images=images,
+        machines=[LostVm(row.name, row.state or "building", row.addresses.split(), is_current) for row in vms],
     )
 
 

@@ -7,6 +7,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.operation import service
+from girginosvm.features.operation.records import find_operation
 from girginosvm.state.tx import Tx
 
 
@@ -25,16 +26,14 @@ class FailOperation(Command, frozen=True, kw_only=True):
     operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = tx.one("SELECT * FROM operation WHERE id = ?", (self.operation,))
+        row = find_operation(tx, self.operation)
         if row is None:
             raise NotFound("operation-missing", f"there is no operation {self.operation}")
-        service.finish(
-            tx, row["subject_id"], row["generation"], code="given-up", problem=f"given up by {tx.actor.name}"
-        )
+        service.finish(tx, row.subject_id, row.generation, code="given-up", problem=f"given up by {tx.actor.name}")
         tx.event(
             "operation.given-up",
-            row["noun"],
-            row["subject_id"],
-            event_text("operation.given-up", kind=row["kind"], name=row["subject_name"]),
+            row.resource,
+            row.subject_id,
+            event_text("operation.given-up", kind=row.kind, name=row.subject_name),
         )
         return {"operation": self.operation}

@@ -1,14 +1,16 @@
 """These queries list and show operations."""
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import parse_message, shown_text
+from girginosvm.features.operation import records
 from girginosvm.features.operation.responses import ErrorInfo, Operation, Operations
+from girginosvm.features.operation.service import part_of
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.state.pagination import fetch_page
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 
 _SQL: Final = "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node"
@@ -23,6 +25,12 @@ _SHOWN_PROBLEMS: Final = {
 }
 
 
+class _ListedOperation(records.Operation, frozen=True, kw_only=True):
+    """A row of ``_SQL``. ``node_name`` is None if the node was removed, or if the work belongs to no node."""
+
+    node_name: str | None
+
+
 def shown_problem(text: str) -> str:
     """Return the text for users of a problem that a command has stored."""
     for stored, shown in _SHOWN_PROBLEMS.items():
@@ -31,25 +39,36 @@ def shown_problem(text: str) -> str:
     return text
 
 
-def to_response(row: dict[str, Any]) -> Operation:
+def _to_response(row: _ListedOperation) -> Operation:
     """Convert a row to a response. Progress is not replicated: the node that does the work adds it."""
-    message = parse_message(row["step"], "step")
+    message = parse_message(row.step, "step")
     return Operation(
-        id=row["id"],
-        kind=row["kind"],
-        noun=row["noun"],
-        subject_id=row["subject_id"],
-        subject_name=row["subject_name"],
-        node=row["node_name"] or row["node"],
-        state=row["state"],
-        step=shown_text(row["step"], message),
+        id=row.id,
+        kind=row.kind,
+        noun=row.resource,
+        subject_id=row.subject_id,
+        subject_name=row.subject_name,
+        node=row.node_name or row.node,
+        state=row.state,
+        step=shown_text(row.step, message),
         step_said=message,
         progress=None,
-        problem=ErrorInfo(row["problem_code"], shown_problem(row["problem"])) if row["problem_code"] else None,
-        actor=row["actor"],
-        created_at=rfc3339(row["created_at_ms"]),
-        finished_at=rfc3339(row["finished_at_ms"]) if row["finished_at_ms"] is not None else None,
+        problem=ErrorInfo(row.problem_code, shown_problem(row.problem)) if row.problem_code else None,
+        actor=row.actor,
+        created_at=rfc3339(row.created_at_ms),
+        finished_at=rfc3339(row.finished_at_ms) if row.finished_at_ms is not None else None,
     )
+
+
+def recent_operations(reader: Reader, vm: str) -> list[Operation]:
+    """Return the last 20 operations of a VM and of its tasks, newest first."""
+    rows = reader.load(
+        _ListedOperation,
+        f"{_SQL} WHERE subject_id = ? OR subject_id BETWEEN ? AND ? "
+        "ORDER BY operation.created_index DESC, operation.id LIMIT 20",
+        (vm, part_of(vm, "task"), part_of(vm, "task~")),
+    )
+    return [_to_response(row) for row in rows]
 
 
 def resolve(reader: Reader, text: str) -> str | None:
@@ -68,8 +87,8 @@ class ListOperations(ListQuery, frozen=True, kw_only=True):
     """An operation is a change that takes time, such as creating a VM."""
 
     def fetch(self, reader: Reader) -> Operations:
-        rows, next_cursor = fetch_page(reader, _SQL, COLUMNS, self)
-        return Operations([to_response(row) for row in rows], next_cursor, reader.applied_index)
+        rows, next_cursor = load_page(_ListedOperation, reader, _SQL, COLUMNS, self)
+        return Operations([_to_response(row) for row in rows], next_cursor, reader.applied_index)
 
 
 @action(
@@ -86,7 +105,7 @@ class ShowOperation(Query, frozen=True, kw_only=True):
     operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
 
     def fetch(self, reader: Reader) -> Operation:
-        row = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.operation,))
+        row = reader.load_one(_ListedOperation, f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.operation,))
         if row is None:
             raise NotFound("operation-missing", f"there is no operation {self.operation}")
-        return to_response(row)
+        return _to_response(row)

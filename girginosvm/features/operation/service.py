@@ -1,13 +1,13 @@
-"""Operations for other features: a command starts one, and the node's report ends it."""
+"""Other features use these functions to start an operation in a command, and to end it in the node's report."""
 
-import msgspec
-
-from girginosvm.features.operation import requesters
+from girginosvm.features.operation import legacy, requesters
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
-class RunningOperation(msgspec.Struct, frozen=True):
+class RunningOperation(Record, frozen=True, rename={"subject": "subject_name", "since_ms": "created_at_ms"}):
     """An operation that has not ended. ``since_ms`` is log time."""
 
     id: str
@@ -19,14 +19,8 @@ class RunningOperation(msgspec.Struct, frozen=True):
 
 def running_operations(reader: Reader, node: str) -> tuple[RunningOperation, ...]:
     """Return the operations that run on a node, oldest first."""
-    rows = reader.all(
-        "SELECT id, kind, subject_name, step, created_at_ms FROM operation WHERE state = 'running' AND node = ? "
-        "ORDER BY created_at_ms, id LIMIT 1000",
-        (node,),
-    )
-    return tuple(
-        RunningOperation(row["id"], row["kind"], row["subject_name"], row["step"], row["created_at_ms"]) for row in rows
-    )
+    sql = "SELECT * FROM operation WHERE state = 'running' AND node = ? ORDER BY created_at_ms, id LIMIT 1000"
+    return tuple(reader.load(RunningOperation, sql, (node,)))
 
 
 def start(
@@ -44,11 +38,9 @@ def start(
 
     A user's request for work on a node gets the event ``KIND-asked``, unless the command logs its own about the object.
 
-    Older operations of the object fail as overtaken. From command version 2 on, only those fail that the new one
-    prevents: a second ``vm.stop`` does not end the first one, and ``vm.start`` does not end the creation of the VM.
+    Older operations of the object fail as overtaken if the new one prevents them.
     """
-    kept_kinds = () if tx.version == 1 else (kind,) if kind == "vm.destroy" else (kind, "vm.create", "vm.adopt")
-    overtake(tx, subject_id, f"overtaken by a later request: {kind}", kept_kinds=kept_kinds)
+    overtake(tx, subject_id, f"overtaken by a later request: {kind}", kept_kinds=_kept_kinds(tx, kind))
     operation = tx.new_id()
     tx.insert(
         "operation",
@@ -73,6 +65,15 @@ def start(
     return operation
 
 
+@since(version=2, before=legacy.keep_no_kinds)
+def _kept_kinds(tx: Tx, kind: str) -> tuple[str, ...]:
+    """Return the kinds of older operations that a new one of this kind does not prevent.
+
+    A second ``vm.stop`` does not end the first one, and ``vm.start`` does not end the creation of the VM.
+    """
+    return (kind,) if kind == "vm.destroy" else (kind, "vm.create", "vm.adopt")
+
+
 def overtake(tx: Tx, subject_id: str, problem: str, *, kept_kinds: tuple[str, ...] = ()) -> None:
     """Fail the running operations of an object that a later request prevents: all but those of ``kept_kinds``."""
     tx.execute(
@@ -84,21 +85,20 @@ def overtake(tx: Tx, subject_id: str, problem: str, *, kept_kinds: tuple[str, ..
 
 def requested_at_ms(tx: Tx, subject_id: str, generation: int) -> int:
     """Return when a generation of an object was requested, or 0 if its operation was already deleted."""
-    row = tx.one(
-        "SELECT max(created_at_ms) AS at_ms FROM operation WHERE subject_id = ? AND generation = ?",
-        (subject_id, generation),
+    at_ms = tx.value(
+        "SELECT max(created_at_ms) FROM operation WHERE subject_id = ? AND generation = ?", (subject_id, generation)
     )
-    return int(row["at_ms"] or 0) if row else 0
+    return at_ms or 0
 
 
 def has_expired(reader: Reader, before_ms: int, count: int) -> bool:
     """Return whether at least ``count`` operations ended before ``before_ms``."""
-    row = reader.one(
-        "SELECT finished_at_ms AS at_ms FROM operation WHERE finished_at_ms IS NOT NULL ORDER BY finished_at_ms, id "
+    at_ms = reader.value(
+        "SELECT finished_at_ms FROM operation WHERE finished_at_ms IS NOT NULL ORDER BY finished_at_ms, id "
         "LIMIT 1 OFFSET ?",
         (count - 1,),
     )
-    return row is not None and row["at_ms"] < before_ms
+    return at_ms is not None and at_ms < before_ms
 
 
 def prune(tx: Tx, before_ms: int, limit: int) -> int:
@@ -129,12 +129,12 @@ def fail_operations_of(tx: Tx, node: str) -> None:
 
 def first_request_ms(tx: Tx, subject_id: str, kind: str) -> int | None:
     """Return the log time of the oldest running operation of this kind for an object, or None if there is none."""
-    row = tx.one(
+    at_ms: int | None = tx.value(
         "SELECT created_at_ms FROM operation WHERE subject_id = ? AND kind = ? AND state = 'running' "
         "ORDER BY created_at_ms, id LIMIT 1",
         (subject_id, kind),
     )
-    return int(row["created_at_ms"]) if row else None
+    return at_ms
 
 
 def attribute_events(tx: Tx, subject_id: str, generation: int) -> None:
@@ -180,13 +180,15 @@ def change_subject(tx: Tx, operation: str, subject_id: str, generation: int) -> 
 
 
 def part_of(vm: str, part: str) -> str:
-    """Return the subject for work on a part of a VM that has generations of its own, so that it overtakes nothing
-    else."""
+    """Return the subject for work on a part of a VM that has generations of its own.
+
+    Such work then overtakes nothing else.
+    """
     return f"{vm}/{part}"
 
 
 def fail_parts(tx: Tx, vm: str) -> None:
-    """End such work for a VM that was deleted."""
+    """Fail the running operations on the parts of a VM that was deleted."""
     tx.execute(
         "UPDATE operation SET state = 'failed', step = 'failed', problem_code = 'vm-deleted', problem = 'the VM was "
         "deleted', finished_at_ms = ? WHERE subject_id BETWEEN ? AND ? AND state = 'running'",

@@ -12,9 +12,8 @@ from girginosvm.features.image import service as images
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import shown_text
-from girginosvm.features.operation.queries import to_response as operation_to_response
-from girginosvm.features.operation.responses import ErrorInfo, Operation
-from girginosvm.features.operation.service import part_of
+from girginosvm.features.operation.queries import recent_operations
+from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339
@@ -324,7 +323,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             anti_affinity=details.anti_affinity,
             anti_affinity_soft=details.anti_affinity_soft,
             placement=_placement(reader, self.vm),
-            operations=_operations(reader, self.vm),
+            operations=recent_operations(reader, self.vm),
         )
 
 
@@ -370,17 +369,6 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
         )
         for row in rows
     ]
-
-
-def _operations(reader: Reader, vm: str) -> list[Operation]:
-    """The last 20 operations, newest first."""
-    rows = reader.all(
-        "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node "
-        "WHERE subject_id = ? OR subject_id BETWEEN ? AND ? "
-        "ORDER BY operation.created_index DESC, operation.id LIMIT 20",
-        (vm, part_of(vm, "task"), part_of(vm, "task~")),
-    )
-    return [operation_to_response(row) for row in rows]
 
 
 def _placement(reader: Reader, vm: str) -> Placement | None:

@@ -100,7 +100,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
 
 
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:
-    copies = replicas.names_of_vms_with_copy(reader, node) if reader.level > 1 else ()
+    copies = replicas.names_of_vms_with_copy(reader, node)
     return facts.Replication(len(copies), replicas.names_of_separated_vms(reader, node)) if copies else None
 
 

@@ -25,7 +25,7 @@ class Plans(msgspec.Struct, frozen=True):
 def find_id(reader: Reader, text: str) -> str | None:
     """The id of a plan is its name."""
     name = text.strip().lower()
-    return name if reader.level > 1 and reader.one("SELECT 1 FROM plan WHERE name = ?", (name,)) else None
+    return name if reader.one("SELECT 1 FROM plan WHERE name = ?", (name,)) else None
 
 
 @action("GET /v1/plans", cli="plan list", permission="plan.read", summary="List plans", response=Plans)
@@ -33,7 +33,5 @@ class ListPlans(ListQuery, frozen=True, kw_only=True):
     """A plan is a named size for `vm create --plan`. VMs of plans named vds-* have dedicated cores."""
 
     def fetch(self, reader: Reader) -> Plans:
-        if reader.level < 2:
-            return Plans([], "", reader.applied_index)
         rows, cursor = fetch_page(reader, "SELECT name AS id, * FROM plan", COLUMNS, self)
         return Plans([to_plan(row) for row in rows], cursor, reader.applied_index)

@@ -1,4 +1,4 @@
-"""Commands of the whole cluster: its first start, the fingerprint of its key, its feature level, and its recovery."""
+"""These commands create the cluster, store its key's fingerprint, raise its feature level, and recover it."""
 
 from typing import Annotated, Any, Final
 

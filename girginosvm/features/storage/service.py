@@ -1,4 +1,4 @@
-"""What other features use of storage: the capacity of pools, and retained disks."""
+"""Other features use these functions to ask for the capacity of pools, and to retain disks."""
 
 import msgspec
 
@@ -32,7 +32,7 @@ class _PoolOnNode(Record, frozen=True, kw_only=True):
 
 
 def get_pool(db: Database, pool: str) -> Pool:
-    """The row of a pool. Raises NotFound ``pool-missing``."""
+    """Return a pool. Raises NotFound ``pool-missing``."""
     row = find_pool(db, pool)
     if row is None:
         raise NotFound("pool-missing", f"there is no storage pool {pool}")
@@ -40,7 +40,7 @@ def get_pool(db: Database, pool: str) -> Pool:
 
 
 def pool_capacity(db: Database, pool: str) -> PoolCapacity:
-    """The space that can still be provisioned in a pool, by node. Raises NotFound ``pool-missing``.
+    """Return the space that can still be provisioned in a pool, by node. Raises NotFound ``pool-missing``.
 
     Disks count with their full size although they start small, so that no pool is ever filled beyond its reserve:
     ``available = free + allocated by disks - provisioned to disks - reserve``, over all pools of the node that share
@@ -82,7 +82,7 @@ def purge_disk(tx: Tx, node: str, path: str) -> None:
 
 
 def remove_retained_disk(tx: Tx, node: str, path: str) -> RetainedDisk | None:
-    """Remove a disk from the retained ones because a VM uses it again. Returns its row, or None."""
+    """Remove a disk from the retained ones because a VM uses it again. Returns it, or None if it was not retained."""
     row = find_retained_disk_at(tx, node, path)
     if row is not None:
         tx.execute("DELETE FROM disk_kept WHERE id = ?", (row.id,))
@@ -100,7 +100,7 @@ class PoolReport(Record, frozen=True):
 
 
 def pool_directories(reader: Reader, node: str) -> tuple[str, ...]:
-    """The directories of a node's pools, in order of path. Pools on LVM have none."""
+    """Return the directories of a node's pools, in order of path. Pools on LVM have none."""
     paths = reader.column(
         "SELECT path FROM pool_found f JOIN pool ON pool.id = f.pool WHERE f.node = ? ORDER BY path", (node,)
     )
@@ -108,7 +108,7 @@ def pool_directories(reader: Reader, node: str) -> tuple[str, ...]:
 
 
 def reported_pools(reader: Reader, node: str) -> tuple[PoolReport, ...]:
-    """A node's last reports on its pools, in order of name."""
+    """Return a node's last reports on its pools, in the order of their names."""
     reports = reader.load(
         PoolReport,
         "SELECT name, capacity_bytes, free_bytes, reserve_percent, problem FROM pool_found f "

@@ -156,8 +156,7 @@ class RecordRecovery(Command, frozen=True, kw_only=True):
             if centers.close_center(tx, member):
                 closed_centers.append(nodes.node_name(tx, member))
             nodes.mark_unreachable(tx, member)
-        if tx.level > 1:
-            disarm_after_recovery(tx)
+        disarm_after_recovery(tx)
         incarnation = tx.start_new_incarnation()
         values: dict[str, str | int | list[Message]] = {
             "names": _join_names(self.gone),

@@ -9,6 +9,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def load_node_policy(db: Reader | Tx, node: str) -> Policy:
@@ -29,6 +30,7 @@ def change_policy(tx: Tx, **changes: int) -> Policy:
     return policy
 
 
+@since(level=2)
 def disarm_after_recovery(tx: Tx) -> None:
     """Turn failover off, since a recovered log may lack the entry with which a node began to write alone."""
     change_policy(tx, armed=False)

@@ -17,14 +17,14 @@ from girginosvm.state.versions import since
 
 
 def _require_not_in_drive(tx: Tx, image: Image) -> None:
-    user = tx.one(
+    user = tx.value(
         "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_option WHERE instr(options, ?1) "
         "UNION SELECT vm FROM vm_task WHERE instr(task, ?1)) ORDER BY name, id LIMIT 1",
         (image.id,),
     )
     if user is not None:
-        detail = f"cannot delete image {image.name}: VM {user['name']} has it in its drive, or is rebuilt from it"
-        raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user["name"]} --iso ""')
+        detail = f"cannot delete image {image.name}: VM {user} has it in its drive, or is rebuilt from it"
+        raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user} --iso ""')
 
 
 @action(
@@ -201,27 +201,28 @@ class RemoveImage(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_image(tx, self.image)
-        users = tx.all(
+        users = tx.column(
             "SELECT vm.name FROM vm_disk JOIN vm ON vm.id = vm_disk.vm WHERE vm_disk.image = ? AND full_copy = 0 "
             "ORDER BY vm.name, vm_disk.vm, vm_disk.n LIMIT 6",
             (self.image,),
         )
         if users:
-            names = ", ".join(user["name"] for user in users[:5]) + (", ..." if len(users) > 5 else "")
+            names = ", ".join(users[:5]) + (", ..." if len(users) > 5 else "")
             raise InUse(
                 "image-in-use",
                 f"cannot delete image {row.name}: the disks of these VMs are linked clones of it: {names}",
                 hint="delete these VMs with their disks first (girginosvm vm delete VM --purge)",
             )
-        retained_disk = tx.one("SELECT path FROM disk_kept WHERE image = ? ORDER BY path, node LIMIT 1", (self.image,))
+        retained_disk = tx.value(
+            "SELECT path FROM disk_kept WHERE image = ? ORDER BY path, node LIMIT 1", (self.image,)
+        )
         if retained_disk is not None:
             raise InUse(
                 "image-in-use",
-                f"cannot delete image {row.name}: the retained disk {retained_disk['path']} is a linked clone of it",
+                f"cannot delete image {row.name}: the retained disk {retained_disk} is a linked clone of it",
                 hint="girginosvm storage disk list shows retained disks; storage disk delete deletes one",
             )
-        if tx.level > 1:
-            _require_not_in_drive(tx, row)
+        _require_not_in_drive(tx, row)
         tx.execute("DELETE FROM image WHERE id = ?", (self.image,))
         tx.execute(
             "INSERT INTO image_gone SELECT image, node, ? FROM image_copy WHERE image = ?", (row.format, self.image)

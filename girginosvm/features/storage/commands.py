@@ -142,14 +142,14 @@ class RemovePool(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_pool(tx, self.pool)
-        used = tx.one("SELECT count(*) AS n FROM vm_disk WHERE pool = ?", (self.pool,))
-        if used and used["n"]:
-            raise InUse("pool-in-use", f"cannot remove storage pool {row.name}: disks of VMs are in it ({used['n']})")
-        retained = tx.one("SELECT count(*) AS n FROM disk_kept WHERE pool = ?", (self.pool,))
-        if retained and retained["n"]:
+        used = tx.value("SELECT count(*) FROM vm_disk WHERE pool = ?", (self.pool,))
+        if used:
+            raise InUse("pool-in-use", f"cannot remove storage pool {row.name}: disks of VMs are in it ({used})")
+        retained = tx.value("SELECT count(*) FROM disk_kept WHERE pool = ?", (self.pool,))
+        if retained:
             raise InUse(
                 "pool-in-use",
-                f"cannot remove storage pool {row.name}: retained disks are in it ({retained['n']})",
+                f"cannot remove storage pool {row.name}: retained disks are in it ({retained})",
                 hint="girginosvm storage disk list shows them; storage disk delete deletes one",
             )
         tx.execute("DELETE FROM pool WHERE id = ?", (self.pool,))

@@ -21,3 +21,8 @@ def find_conflicting_pool(command: AddPool, tx: Tx) -> Pool | None:
 def describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:
     """Return the answer of ``ForgetDisk`` without the node of the disk."""
     return {"disk": disk.id, "path": disk.path}
+
+
+def ignore_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
+    """Retain a disk without looking for a row that it already has."""
+    return None

@@ -5,6 +5,7 @@ import msgspec
 from girginosvm.core.errors import NotFound
 from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.features.node.placement_types import PoolSpace
+from girginosvm.features.storage import legacy
 from girginosvm.features.storage.records import (
     Pool,
     RetainedDisk,
@@ -14,6 +15,7 @@ from girginosvm.features.storage.records import (
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class PoolCapacity(msgspec.Struct, frozen=True):
@@ -68,12 +70,16 @@ def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, ima
 
     ``image`` is the one that it needs as a linked clone, or empty.
     """
-    # A VM that was adopted with a retained disk before version 2 has left the disk's row, with the image that it
-    # needs.
-    before = remove_retained_disk(tx, node, path) if tx.version > 1 else None
+    before = _take_earlier_row(tx, node, path)
     if before is not None:
         pool, size_bytes, image = pool or before.pool, max(size_bytes, before.size_bytes), image or before.image
     insert_retained_disk(tx, node, path, pool=pool, size_bytes=size_bytes, image=image, vm_name=vm_name)
+
+
+@since(version=2, before=legacy.ignore_earlier_row)
+def _take_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
+    """Remove and return the row that version 1 of an adoption has left for a disk. It names the disk's image."""
+    return remove_retained_disk(tx, node, path)
 
 
 def purge_disk(tx: Tx, node: str, path: str) -> None:

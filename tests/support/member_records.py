@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.join.commands import ImportVm
+from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
@@ -21,9 +21,9 @@ def add_member(engine: Engine, member: str, name: str, host: str = "") -> None:
     engine.run(ReportNode(node=member, name=name, facts=FACTS), node=member)
 
 
-def import_vm(node: str) -> ImportVm:
+def import_vm(node: str) -> JoinVm:
     """The command that imports the running VM "shop" with its node."""
-    return ImportVm(
+    return JoinVm(
         node=node,
         id=VM_ID,
         name="shop",

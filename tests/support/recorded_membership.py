@@ -37,6 +37,7 @@ from girginosvm.features.membership.commands import (
 )
 from girginosvm.features.membership.join_tokens import RecordJoinToken, RevokeJoinToken
 from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.state.row_copies import BroughtRow
 from tests.support.feature_engine import ADMIN
 from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.member_records import FIRST, SECOND, THIRD, import_vm
@@ -86,7 +87,8 @@ def _record_joins(log: LogRecorder) -> None:
 
 def _record_joining_vm(log: LogRecorder) -> None:
     """The new member imports a VM that was running on it."""
-    vm = msgspec.structs.replace(import_vm(THIRD), user_data="sealed:1:z")
+    draft = BroughtRow(table="user_data_draft", secrets={"user_data": "sealed:1:d"})
+    vm = msgspec.structs.replace(import_vm(THIRD), user_data="sealed:1:z", rows=(draft,))
     log.expect_refusal("not-your-row", vm)
     log.run(vm, node=THIRD)
     log.expect_refusal("vm-brought", vm, node=THIRD)

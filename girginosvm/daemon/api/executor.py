@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -38,6 +38,7 @@ from girginosvm.state.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.state.reader import Reader, ReaderPool, Viewpoint
 
 _MAX_CACHED_ROWS: Final = 200
+S = TypeVar("S", bound=msgspec.Struct)
 _MAX_ATTEMPTS: Final = 5
 _FIRST_RETRY_S: Final = 0.25
 # Replaces a command by what enters the log, or raises the problem that keeps it out.
@@ -270,12 +271,7 @@ class Executor:
         )
 
     def _protect_secrets(self, command: Command) -> Command:
-        changes: dict[str, str] = {}
-        for name, method in _fields_with("secret", type(command)):
-            value = getattr(command, name)
-            if value:
-                changes[name] = self._hash(value) if method == "hash" else self._keyring.encrypt(value)
-        return msgspec.structs.replace(command, **changes) if changes else command
+        return protect_secrets(command, {"hash": self._hash, "seal": self._keyring.encrypt})
 
     def _check_precondition(self, precondition: Precondition | None, reader: Reader) -> tuple[ExpectedRows, ...]:
         """Check the precondition and return the rows that it depends on."""
@@ -334,8 +330,25 @@ def _has_nul(value: object) -> bool:
     return False
 
 
+def protect_secrets(struct: S, methods: Mapping[str, Callable[[str], str]]) -> S:
+    """Replace the values of secret fields by what the function for their method returns.
+
+    A secret field is a text, a dictionary of texts, or a tuple of structs with secret fields of their own.
+    """
+    changes: dict[str, object] = {}
+    for name, method in _fields_with("secret", type(struct)):
+        match value := getattr(struct, name):
+            case tuple():
+                changes[name] = tuple(protect_secrets(item, methods) for item in value)
+            case dict():
+                changes[name] = {key: text and methods[method](text) for key, text in value.items()}
+            case _ if value:
+                changes[name] = methods[method](value)
+    return msgspec.structs.replace(struct, **changes) if changes else struct
+
+
 @cache
-def _fields_with(attribute: str, kind: type[Request]) -> tuple[tuple[str, str], ...]:
+def _fields_with(attribute: str, kind: type[msgspec.Struct]) -> tuple[tuple[str, str], ...]:
     """The fields that have this attribute in their metadata, with its value."""
     fields = field_metadata(kind)
     return tuple((name, metadata[attribute]) for name, metadata in fields.items() if metadata.get(attribute))

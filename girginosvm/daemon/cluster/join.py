@@ -14,11 +14,13 @@ from girginosvm.core.clock import Clock, RandomSource, new_request_id
 from girginosvm.core.errors import Conflict, HostError, Invalid, Unauthenticated, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.messages import Message
 from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.cluster.identity import NodeAddresses, NodeIdentity
 from girginosvm.daemon.cluster.join_token import ca_fingerprint
 from girginosvm.daemon.cluster.node_import import build_import_plan, node_inventory
 from girginosvm.features.context import ReadFn
+from girginosvm.features.join import export
 from girginosvm.features.membership import requests, responses, service
 from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.registry import REGISTRY
@@ -84,7 +86,7 @@ class JoinHandler:
             raise Unavailable("joining", "this node is already joining a cluster", retry_after_s=5)
         self._in_progress = True
         try:
-            result = await self._run_join(request, addresses, removed=removed)
+            result = await self._run_join(request, addresses, removed=removed, is_alone=not others)
         except BaseException:
             self._in_progress = False
             raise
@@ -93,7 +95,9 @@ class JoinHandler:
         self._in_progress = not request.rehearse
         return result
 
-    async def _run_join(self, request: requests.JoinCluster, addresses: NodeAddresses, *, removed: bool) -> Result:
+    async def _run_join(
+        self, request: requests.JoinCluster, addresses: NodeAddresses, *, removed: bool, is_alone: bool
+    ) -> Result:
         token_fingerprint = ca_fingerprint(request.token)
         if not request.center.startswith("https://"):
             raise Invalid(
@@ -103,13 +107,15 @@ class JoinHandler:
         context = client.pinned_context(await _fetch_ca(request.center, token_fingerprint))
         admission = await self._admission_request(request.token, addresses)
         answer = await _request_admission(request.center, admission, context)
+        # A node that has lost its cluster can neither finish its work nor change its VMs, so it would wait for ever.
+        conflicts = (*answer.conflicts, *(await self._own_conflicts(addresses.member) if is_alone else ()))
         archive = f"{addresses.cluster}-{self._clock.wall_ms()}"
         result = responses.JoinResult(
             member=admission.member,
             cluster=answer.cluster,
             nodes=answer.nodes,
             brings=admission.brought.text,
-            conflicts=answer.conflicts,
+            conflicts=conflicts,
             archive=str(self._config.path("archive", archive)),
         )
         if request.rehearse:
@@ -117,8 +123,8 @@ class JoinHandler:
         own_fingerprint = tls.fingerprint(self._certificates.ca_file.read_bytes())
         if answer.cluster == addresses.cluster and token_fingerprint == own_fingerprint and not removed:
             raise Conflict("cluster-same", "this node is already in that cluster")
-        if answer.conflicts:
-            raise Conflict("join-conflicts", "; ".join(answer.conflicts), hint=_CONFLICTS_HINT)
+        if conflicts:
+            raise Conflict("join-conflicts", "; ".join(conflicts), hint=_CONFLICTS_HINT)
         if result.brings and not request.confirm:
             raise Conflict(
                 "join-brings",
@@ -128,6 +134,13 @@ class JoinHandler:
             )
         await self._complete_join(request.center, admission, context, archive)
         return Result(value=result, status=202)
+
+    async def _own_conflicts(self, node: str) -> tuple[str, ...]:
+        """What the VMs of this node would lose if it joined now."""
+        obstacles: tuple[Message, ...] = await self._query_database(
+            lambda reader: export.obstacles(reader, REGISTRY.holdings, node, self._decrypt)
+        )
+        return tuple(obstacle.text for obstacle in obstacles)
 
     async def _admission_request(self, token: str, addresses: NodeAddresses) -> requests.RequestJoin:
         """Describe this node under a new member id."""

@@ -11,13 +11,15 @@ import msgspec
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, SafetyCheckFailed
+from girginosvm.core.holdings import Holding
 from girginosvm.core.host.networks import is_usable_name_server
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.join.commands import ImportVm, vms_to_import
+from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.join.conflicts import cluster_network_name
+from girginosvm.features.join.export import joining_vms
 from girginosvm.features.membership.responses import (
     ImportedImage,
     ImportedNetwork,
@@ -28,11 +30,12 @@ from girginosvm.features.membership.responses import (
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.definition import default_preset
 from girginosvm.features.network.records import Network, all_networks
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.commands import AddPool, ImportDisk
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
-_ImportCommand = AddPool | AddNetwork | RecordImage | ImportVm | ImportDisk
+_ImportCommand = AddPool | AddNetwork | RecordImage | JoinVm | ImportDisk
 _PERMANENT_ERRORS: Final = (Conflict, Invalid, NotFound, SafetyCheckFailed)  # a retry would be refused, too
 _EXISTING_CODES: Final = ("pool-exists", "network-exists", "image-exists", "vm-brought", "disk-brought")
 _MAX_NAME_LENGTH: Final = 63
@@ -44,7 +47,7 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
     pools: tuple[AddPool, ...]
     networks: tuple[AddNetwork, ...]
     images: tuple[RecordImage, ...]
-    vms: tuple[ImportVm, ...]
+    vms: tuple[JoinVm, ...]
     previous_archive: str = ""  # the directory below ``archive/`` with the state before the join
     disks: tuple[ImportDisk, ...] = ()  # retained from deleted VMs
 
@@ -56,7 +59,7 @@ def previous_archive(path: Path) -> str:
 
 def node_inventory(reader: Reader, node: str) -> NodeInventory:
     """What the cluster checks for conflicts before it admits this node."""
-    node_vms = vms_to_import(reader, node, lambda text: "")
+    node_vms = joining_vms(reader, REGISTRY.holdings, node, lambda text: "")
     vms = tuple(
         ImportedVm(
             vm.id,
@@ -70,7 +73,7 @@ def node_inventory(reader: Reader, node: str) -> NodeInventory:
         )
         for vm in node_vms
     )
-    used_networks = {nic.network for vm in node_vms for nic in vm.nics if nic.network}
+    used_networks = _used_networks(node_vms)
     return NodeInventory(
         vms=vms,
         networks=tuple(
@@ -78,20 +81,27 @@ def node_inventory(reader: Reader, node: str) -> NodeInventory:
             for network in all_networks(reader)
             if network.name in used_networks
         ),
-        pools=tuple(ImportedPool(row["name"], row["path"]) for row in _select_pools(reader, node)),
+        pools=tuple(ImportedPool(row["name"], row["path"]) for row in _select_pools(reader, node, node_vms)),
         images=tuple(ImportedImage(row["id"], row["name"], row["sha256"]) for row in _select_images(reader, node)),
     )
 
 
-def build_import_plan(reader: Reader, node: str, decrypt: Callable[[str], str], *, archive: str) -> bytes:
+def build_import_plan(
+    reader: Reader,
+    node: str,
+    decrypt: Callable[[str], str],
+    *,
+    archive: str,
+    holdings: tuple[Holding, ...] = REGISTRY.holdings,
+) -> bytes:
     """The import plan, encoded for the file that keeps it until the cluster has everything.
 
     Only root can read that file: it has secrets in plain text, since the cluster encrypts them with its own key.
     """
-    vms = vms_to_import(reader, node, decrypt)
-    used_networks = {nic.network for vm in vms for nic in vm.nics}
+    vms = joining_vms(reader, holdings, node, decrypt)
+    used_networks = _used_networks(vms)
     plan = ImportPlan(
-        pools=_pools_to_import(reader, node),
+        pools=_pools_to_import(reader, node, vms),
         networks=tuple(_add_network(network) for network in all_networks(reader) if network.name in used_networks),
         images=tuple(_record_image(row, node) for row in _select_images(reader, node)),
         vms=vms,
@@ -107,7 +117,7 @@ def build_leave_plan(reader: Reader, node: str) -> bytes:
     disks = _disks_to_import(reader, node)
     needed_images = {disk.image for disk in disks}
     images = tuple(_record_image(row, node) for row in _select_images(reader, node) if row["id"] in needed_images)
-    plan = ImportPlan(_pools_to_import(reader, node), (), images, (), disks=disks)
+    plan = ImportPlan(_pools_to_import(reader, node, ()), (), images, (), disks=disks)
     return msgspec.msgpack.encode(plan) if disks else b""
 
 
@@ -161,8 +171,8 @@ def _pool_command(row: Row) -> AddPool:
     )
 
 
-def _pools_to_import(reader: Reader, node: str) -> tuple[AddPool, ...]:
-    return tuple(_pool_command(row) for row in _select_pools(reader, node))
+def _pools_to_import(reader: Reader, node: str, vms: tuple[JoinVm, ...]) -> tuple[AddPool, ...]:
+    return tuple(_pool_command(row) for row in _select_pools(reader, node, vms))
 
 
 def _disks_to_import(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
@@ -194,11 +204,18 @@ def _select_images(reader: Reader, node: str) -> list[dict[str, Any]]:
     )
 
 
-def _select_pools(reader: Reader, node: str) -> list[dict[str, Any]]:
+def _used_networks(vms: tuple[JoinVm, ...]) -> set[str]:
+    return {nic.network for vm in vms for nic in vm.nics} | {row.network for vm in vms for row in vm.rows}
+
+
+def _select_pools(reader: Reader, node: str, vms: tuple[JoinVm, ...]) -> list[dict[str, Any]]:
+    """The pools that have disks on the node, and those that other rows of its VMs need."""
+    needed = msgspec.json.encode([row.pool for vm in vms for row in vm.rows]).decode()
     return reader.all(
         "SELECT * FROM pool WHERE id IN (SELECT vm_disk.pool FROM vm_disk JOIN vm ON vm.id = vm_disk.vm "
-        "WHERE vm.node = ?) OR id IN (SELECT pool FROM disk_kept WHERE node = ?) ORDER BY name",
-        (node, node),
+        "WHERE vm.node = ?) OR id IN (SELECT pool FROM disk_kept WHERE node = ?) "
+        "OR name IN (SELECT value FROM json_each(?)) ORDER BY name",
+        (node, node, needed),
     )
 
 
@@ -233,7 +250,10 @@ async def import_node(
         nics = tuple(
             msgspec.structs.replace(nic, network=network_names.get(nic.network, nic.network)) for nic in vm.nics
         )
-        await _propose_with_free_name(propose, msgspec.structs.replace(vm, node=node, nics=nics), name, log)
+        rows = tuple(
+            msgspec.structs.replace(row, network=network_names.get(row.network, row.network)) for row in vm.rows
+        )
+        await _propose_with_free_name(propose, msgspec.structs.replace(vm, node=node, nics=nics, rows=rows), name, log)
     for disk in import_plan.disks:
         await _propose_once(propose, msgspec.structs.replace(disk, node=node), log)
     path.unlink()
@@ -250,7 +270,7 @@ def _cluster_network_names(reader: Reader, networks: tuple[AddNetwork, ...]) -> 
 
 
 async def _propose_with_free_name(
-    propose: Callable[[Command], Awaitable[Any]], command: RecordImage | ImportVm, node: str, log: Logger
+    propose: Callable[[Command], Awaitable[Any]], command: RecordImage | JoinVm, node: str, log: Logger
 ) -> None:
     """Propose the command; if its name is taken in the cluster, append the node's name.
 

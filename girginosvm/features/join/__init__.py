@@ -7,7 +7,7 @@ from girginosvm.features.join import admission, commands
 
 MANIFEST: Final = Feature(
     name="join",
-    actions=(admission.AdmitMember, commands.ImportVm),
+    actions=(admission.AdmitMember, commands.JoinVm),
     event_messages={
         "membership.admitted": "node {name} was admitted to the cluster",
         "membership.admitted.brings": "node {name} was admitted to the cluster, with {what}",

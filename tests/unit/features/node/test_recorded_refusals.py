@@ -19,7 +19,7 @@ from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
-from girginosvm.features.join.commands import ImportVm
+from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
@@ -68,7 +68,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "RecordImage": lambda: RecordImage(
         name="x", node=NODE, source="upload", sha256="0" * 64, size_bytes=1, virtual_bytes=1, format="qcow2"
     ),
-    "BringVm": lambda: ImportVm(
+    "BringVm": lambda: JoinVm(
         node=NODE,
         id="33333333-2222-4333-8444-555555555555",
         name="shop",

@@ -9,12 +9,13 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica
 from girginosvm.features.ha.facts import load_facts, load_vm
 from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.join.commands import vms_to_import
+from girginosvm.features.join.export import joining_vms
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
 from girginosvm.features.node.commands import ReportNode, ReportReachability
 from girginosvm.features.pinning.queries import ListNumaNodes
 from girginosvm.features.pinning.reconciler import PinningReconciler
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reports import ReportReplicaRemoved
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.vm.commands import DestroyVm
@@ -182,7 +183,7 @@ def test_clone_has_cores_of_its_own(engine):
 
 def test_joining_node_keeps_the_cores_of_its_vms(engine):
     vm = run_vm(engine, "web", "vds-2")
-    (command,) = vms_to_import(engine.reader, "n1", str)
+    (command,) = joining_vms(engine.reader, REGISTRY.holdings, "n1", str)
     other = Engine()
     other.furnish()
     other.run(command)

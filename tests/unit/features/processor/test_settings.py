@@ -10,12 +10,13 @@ from msgspec.structs import replace
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.join.commands import vms_to_import
+from girginosvm.features.join.export import joining_vms
 from girginosvm.features.node.queries import ShowNode
 from girginosvm.features.processor.commands import ResetDefaultCpuModel, SetDefaultCpuModel
 from girginosvm.features.processor.compatibility import name_features
 from girginosvm.features.processor.queries import ListCpuModels, ShowDefaultCpuModel, ShowNodeProcessor
 from girginosvm.features.processor.reconciler import ProcessorReconciler
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.placement_preview import PreviewPlacement
@@ -118,7 +119,7 @@ def test_vm_joins_with_its_settings_and_the_processor_of_its_saved_memory(mixed:
     mixed.run(ReportTask(vm=vm, node="n1", result={"consistency": "memory", "allocated_bytes": 1}, **task))
     other = Engine()
     create_cluster(other)
-    (command,) = vms_to_import(mixed.reader, "n1", str)
+    (command,) = joining_vms(mixed.reader, REGISTRY.holdings, "n1", str)
     other.run(command)
     assert settings(other, vm) == ("Skylake-Server", "pc-q35-7.2")
     report_processors(other, n1=OLD)

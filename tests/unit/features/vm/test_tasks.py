@@ -10,9 +10,10 @@ from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
-from girginosvm.features.join.commands import vms_to_import
+from girginosvm.features.join.export import joining_vms
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.storage.commands import AddPool
@@ -93,7 +94,7 @@ async def test_devices_keep_their_numbers_also_for_another_cluster(harness):
         assert await do(harness, command) == "done"
     (domain,) = await harness.host.domains.observe()
     assert sorted(disk.target for disk in domain.disks) == ["vda", "vdb", "vdd"]
-    (command,) = vms_to_import(harness.engine.reader, harness.node, str)
+    (command,) = joining_vms(harness.engine.reader, REGISTRY.holdings, harness.node, str)
     assert [device.number for device in (*command.disks, *command.nics)] == [0, 2, 0, 2]
     assert [snapshot.name for snapshot in command.snapshots] == ["one"]
 

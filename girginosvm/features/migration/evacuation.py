@@ -10,6 +10,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.features.migration.start import has_target, start_migration
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.records import cordons_of
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.reader import Reader
@@ -32,8 +33,8 @@ _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
 
 
 def is_evacuated(db: Reader | Tx, node: str) -> bool:
-    """Whether the running VMs of a node move away."""
-    return db.one("SELECT 1 FROM node_cordon WHERE node = ? AND moves_vms = 1 LIMIT 1", (node,)) is not None
+    """Return whether the running VMs of a node move away."""
+    return any(cordon.moves_vms for cordon in cordons_of(db, node))
 
 
 @action(

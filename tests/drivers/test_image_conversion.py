@@ -1,6 +1,7 @@
 """Uploads in other formats become qcow2 images with the same content, and cannot read other files."""
 
 import bz2
+import contextlib
 import gzip
 import lzma
 import os
@@ -8,10 +9,13 @@ import random
 import struct
 import subprocess
 import tarfile
+import tracemalloc
+import zlib
 
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 
@@ -128,3 +132,32 @@ async def test_unpacking_ends_at_the_limit(upload):
     with pytest.raises(MemoryError, match=str(3 << 20)):
         await convert(upload, refuse)
     assert list(upload.parent.iterdir()) == [upload]
+
+
+async def peak_bytes_of_conversion(path):
+    """The most memory that this process has allocated until the file is converted or refused."""
+    tracemalloc.start()
+    try:
+        with contextlib.suppress(Problem):
+            await convert(path)
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.xfail(reason="the agent reads a name of any length into its memory", raises=AssertionError)
+async def test_long_name_in_an_ova_takes_no_memory_of_the_agent(upload):
+    header = tarfile.TarInfo("././@LongLink")
+    header.type, header.size = tarfile.GNUTYPE_LONGNAME, 100 * MIB
+    upload.write_bytes(gzip.compress(header.tobuf(tarfile.GNU_FORMAT)) + gzip.compress(bytes(MIB)) * 101)
+    assert await peak_bytes_of_conversion(upload) < 80 * MIB
+
+
+@pytest.mark.xfail(reason="the agent allocates the dictionary that an xz file asks for", raises=AssertionError)
+async def test_large_xz_dictionary_takes_no_memory_of_the_agent(raw, upload):
+    packed = bytearray(lzma.compress(raw.read_bytes(), preset=0))
+    assert packed[12:16] == b"\x02\x00\x21\x01"  # the header of the first block, with the filter LZMA2
+    packed[16] = 36  # as `xz --lzma2=dict=1GiB` writes it
+    packed[20:24] = zlib.crc32(packed[12:20]).to_bytes(4, "little")
+    upload.write_bytes(packed)
+    assert await peak_bytes_of_conversion(upload) < 80 * MIB  # xz -9 needs 64 MiB

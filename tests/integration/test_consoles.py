@@ -1,9 +1,12 @@
 """Consoles, load and changes of a VM on one node, used through another one."""
 
 import asyncio
+import contextlib
+import ssl
 import subprocess
 import sys
 
+import aiohttp
 import pytest
 
 from girginosvm.core.errors import Problem
@@ -94,3 +97,23 @@ def test_vm_with_added_devices_migrates(nodes):
     run_operation(nodes[0], "POST", "/v1/vms/web/migrate", {"target": "first"})
     shown = nodes[0].call("GET", "/v1/vms/web")
     assert (shown["node"], len(shown["disks"]), len(shown["nics"]), shown["restart_needed"]) == ("first", 2, 2, False)
+
+
+@pytest.mark.xfail(reason="the caller is not checked again when the ticket is used", raises=pytest.fail.Exception)
+async def test_ticket_of_a_revoked_token_opens_no_console(nodes):
+    node = nodes[1]
+    token = node.call("POST", "/v1/tokens", {"name": "revoked", "role": "operator"})["token"]
+    tls = ssl.create_default_context(cafile=node.root / "var/lib/girginosvm/pki/ca.crt")
+    url, headers = f"https://127.0.0.1:{node.port}/v1/vms/web/console", {"Authorization": f"Bearer {token}"}
+    async with aiohttp.ClientSession() as session, session.post(url, json={}, headers=headers, ssl=tls) as answer:
+        path = (await answer.json())["path"]
+    assert node.request("DELETE", "/v1/tokens/revoked")[0] == 200
+
+    async def read_output():
+        async with contextlib.AsyncExitStack() as stack:
+            channel = await consoles.connect(node, path)
+            stack.push_async_callback(channel.close)
+            return await channel.receive()
+
+    with pytest.raises((ConnectionError, Problem)):
+        await read_output()

@@ -8,7 +8,7 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.errors import Invalid, Problem, ProblemBody, problem_from_body
-from girginosvm.core.texts.messages import parse_message
+from girginosvm.core.texts.sentence_parser import parse_sentence
 
 CONTENT_TYPE: Final = "application/problem+json"
 # Codes with a more specific HTTP status than that of their class.
@@ -44,7 +44,7 @@ def problem_document(problem: Problem, *, instance: str = "") -> dict[str, Any]:
                 "pointer": error.pointer,
                 "detail": error.detail,
                 # Errors that were stored below feature level 3 are text only.
-                "detail_said": error.message or parse_message(error.detail, "fault"),
+                "detail_said": error.message or parse_sentence(error.detail, "fault"),
             }
             for error in problem.field_errors
         ]

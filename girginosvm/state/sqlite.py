@@ -72,7 +72,8 @@ _WRITER_PRAGMAS: Final = (
 )
 # An SQL function of readers: sorts text by the numbers in it, as in addresses.
 IN_ORDER: Final = "in_order"
-SHOWN_EVENT: Final = "shown_event"
+# An SQL function of readers: the English text of a stored message, from the column and the prefix of its codes.
+SHOWN_TEXT: Final = "shown_text"
 _NUMBER: Final = re.compile("[0-9]+")
 _NUMBER_WIDTH: Final = 10
 _CACHED_STATEMENTS: Final = 400  # about as many as a release has
@@ -165,7 +166,7 @@ def open_reader(path: Path) -> apsw.Connection:
     for pragma in ("query_only=on", "trusted_schema=off", "cache_size=-8000"):
         db.execute(f"pragma {pragma}").fetchall()
     db.create_scalar_function(IN_ORDER, _pad_numbers, 1, deterministic=True)
-    db.create_scalar_function(SHOWN_EVENT, _shown_event_text, 2, deterministic=True)
+    db.create_scalar_function(SHOWN_TEXT, _shown_text, 2, deterministic=True)
     _use_stable_query_plans(db)
     return db
 
@@ -175,10 +176,8 @@ def _pad_numbers(*arguments: Any) -> str:
     return _NUMBER.sub(lambda match: match[0].zfill(_NUMBER_WIDTH), str(arguments[0]))
 
 
-def _shown_event_text(*arguments: Any) -> str:
-    """The text of an event as users see it, from its kind and its stored text."""
-    kind, text = map(str, arguments)
-    return decode_text(text, f"event.{kind}")
+def _shown_text(*arguments: Any) -> str:
+    return decode_text(*map(str, arguments))
 
 
 def _use_stable_query_plans(db: apsw.Connection) -> None:

@@ -12,7 +12,9 @@ import pytest
 
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.texts import messages as core
-from girginosvm.core.texts.stored_texts import STORED_TEXTS
+from girginosvm.core.texts.sentence_parser import parse_sentence
+from girginosvm.core.texts.stored_messages import decode_text, encode_message
+from girginosvm.core.texts.stored_texts import STORED_TEXTS, as_sentence
 from girginosvm.features.diagnostics import messages as diagnostics
 from girginosvm.features.node.messages import MESSAGES as PLACEMENT_MESSAGES
 from girginosvm.features.registry import REGISTRY
@@ -156,7 +158,7 @@ def test_stored_step_text_is_parsed(code: str) -> None:
         for name in re.findall(r"\{(\w+)\}", core.MESSAGES[code])
     }
     message = core.Message(code, values)
-    assert core.parse_message(message.stored_text, "step") == message
+    assert parse_sentence(as_sentence(message), "step") == message
 
 
 def test_stored_texts_belong_to_messages() -> None:
@@ -164,20 +166,20 @@ def test_stored_texts_belong_to_messages() -> None:
         assert set(re.findall(r"\{\w+\}", text)) == set(re.findall(r"\{\w+\}", core.MESSAGES[code])), code
 
 
-def test_event_is_stored_in_released_wording_and_shown_in_present_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_event_below_level_3_is_stored_in_released_wording_and_shown_in_present_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setitem(core.MESSAGES, "event.vm.created", "VM {name} was created from image {image}")
-    stored = core.event_text("vm.created", name="web", image="debian").stored_text
+    stored = encode_message(core.event_text("vm.created", name="web", image="debian"), 2)
     assert stored == "created machine web from debian"  # hashed in the event log of every node
-    assert core.shown_text(stored, core.parse_message(stored, "event.vm.created")) == (
-        "VM web was created from image debian"
-    )
-    assert core.shown_text("of a newer release", None) == "of a newer release"
+    assert decode_text(stored, "event.vm.created") == ("VM web was created from image debian")
+    assert decode_text("of a newer release", "event.vm.created") == "of a newer release"
 
 
 def test_unknown_text_is_not_parsed_as_message() -> None:
-    assert core.parse_message("building", "step") is None
-    assert core.parse_message("image  is being copied from ", "step") is None
-    assert core.parse_message("no node supports more than feature level 1", "step") is None
+    assert parse_sentence("building", "step") is None
+    assert parse_sentence("image  is being copied from ", "step") is None
+    assert parse_sentence("no node supports more than feature level 1", "step") is None
 
 
 def test_libvirt_states_are_translated() -> None:

@@ -21,6 +21,7 @@ from girginosvm.core.log_entries import ApplyResult, Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.registry import Registry
+from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.features.cluster.commands import InitCluster, RaiseFeatureLevel
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.node.commands import ReportNode, ReportRelease
@@ -125,10 +126,8 @@ class Engine:
 
     def event_texts(self, kind: str) -> list[str]:
         """The English texts of the events whose kind matches an SQL pattern, oldest first."""
-        rows = self.rows(
-            "SELECT shown_event(kind, text) AS text FROM event WHERE kind LIKE ? ORDER BY log_index, n", kind
-        )
-        return [row["text"] for row in rows]
+        rows = self.rows("SELECT kind, text FROM event WHERE kind LIKE ? ORDER BY log_index, n", kind)
+        return [decode_text(row["text"], f"event.{row['kind']}") for row in rows]
 
     @property
     def reader(self) -> Reader:

@@ -14,6 +14,7 @@ from typing import Any
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.daemon.agent.controllers import Controller
 from girginosvm.features.cluster.commands import InitCluster
 from girginosvm.features.firewall.reconciler import FirewallReconciler
@@ -203,4 +204,4 @@ class ThreeNodes:
     def step(self, vm: str) -> str:
         """The step of a VM's running operation."""
         row = self.row("SELECT step FROM operation WHERE subject_id = ? AND state = 'running'", vm)
-        return str(row["step"]) if row else ""
+        return decode_text(row["step"], "step") if row else ""

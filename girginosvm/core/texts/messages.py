@@ -7,29 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from functools import cache
 from typing import Final
 
 import msgspec
 
-from girginosvm.core.texts.stored_texts import STORED_TEXTS
-
-# Values that are messages themselves, by name or by code and name, with the prefix of their codes.
-_NESTED_KINDS: Final = {
-    "wants": "wants",
-    "was": "wants",
-    "events": "kept",
-    "operations": "kept",
-    "events_before": "kept",
-    "operations_before": "kept",
-    "event.cluster.level-raised:why": "level",
-    "event.vm.failover-held:why": "ha",
-    "level.and:first": "level",
-    "level.and:rest": "level",
-}
-# Values in the stored reasons for the feature level. These are joined by semicolons, and a reason must not take up the
-# next one as a part of its last value.
-_LEVEL_VALUES: Final = {"level": r"\d+", "name": r"[^;()]+", "names": r"(?:[^;()]|\([^()]*\))+"}
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 MESSAGES: Final = {
     # Steps of an operation.
@@ -165,7 +146,6 @@ MESSAGES: Final = {
 def register_event_messages(texts: Mapping[str, str]) -> None:
     """Add a feature's texts of the event log, by event kind, as ``event.KIND``."""
     MESSAGES.update({f"event.{kind}": text for kind, text in texts.items()})
-    _patterns.cache_clear()
 
 
 class Message(msgspec.Struct, frozen=True):
@@ -184,19 +164,6 @@ class Message(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         return self.text
 
-    @property
-    def stored_text(self) -> str:
-        """The message as it is written into the database. ``parse_message`` reads it."""
-        values = {
-            name: ", ".join(inner.stored_text for inner in value) if isinstance(value, list) else value
-            for name, value in self.values.items()
-        }
-        return _stored_template(self.code).format(**values)
-
-
-def _stored_template(code: str) -> str:
-    return STORED_TEXTS.get(code) or MESSAGES[code]
-
 
 def event_text(code: str, /, **values: str | int | list[Message]) -> Message:
     """Create the message of an event. ``code`` is a key of the manifest's ``event_messages``."""
@@ -211,45 +178,3 @@ def format_value(value: str | int | list[Message]) -> str | int:
 def message(code: str, /, **values: str | int | list[Message]) -> Message:
     """Create a message."""
     return Message(code, values)
-
-
-def parse_message(text: str, kind: str) -> Message | None:
-    """Return the message of a stored text, or None. ``kind`` is the prefix of its code.
-
-    A text from a node with another release may match no message.
-    """
-    for code, pattern in _patterns(kind):
-        if match := pattern.fullmatch(text):
-            return Message(code, {name: _parse_value(code, name, value) for name, value in match.groupdict().items()})
-    return None
-
-
-def _parse_value(code: str, name: str, text: str) -> str | list[Message]:
-    kind = _NESTED_KINDS.get(name) or _NESTED_KINDS.get(f"{code}:{name}")
-    return parse_or_text(text, kind) if kind else text
-
-
-def shown_text(text: str, parsed: Message | None) -> str:
-    """The English text for users: that of the message, or the stored text if it belongs to no message."""
-    return parsed.text if parsed else text
-
-
-def parse_or_text(text: str, kind: str) -> str | list[Message]:
-    """Return a stored text as a value of a message: the message that it belongs to, or the text itself."""
-    parsed = parse_message(text, kind)
-    return [parsed] if parsed else text
-
-
-@cache
-def _patterns(kind: str) -> tuple[tuple[str, re.Pattern[str]], ...]:
-    """Return the patterns of one kind. Those with the most literal text come first."""
-    texts = [(code, _stored_template(code)) for code in MESSAGES if code == kind or code.startswith(f"{kind}.")]
-    texts.sort(key=lambda entry: len(re.sub(r"\{\w+\}", "", entry[1])), reverse=True)
-    value_patterns = _LEVEL_VALUES if kind == "level" else {}
-
-    def value_pattern(match: re.Match[str]) -> str:
-        return f"(?P<{match[1]}>{value_patterns.get(match[1], '.+?')})"
-
-    return tuple(
-        (code, re.compile(re.sub(r"\\\{(\w+)\\\}", value_pattern, re.escape(text)), re.DOTALL)) for code, text in texts
-    )

@@ -10,14 +10,16 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.texts.messages import Message, parse_message
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.sentence_parser import parse_sentence
+from girginosvm.core.texts.stored_texts import as_sentence
 
 _JSON_LEVEL: Final = 3
 _JSON_START: Final = '{"code":'
 _DECODER: Final = msgspec.json.Decoder(Message)
 
 
-def encode_message(message: Message | str, level: int, *, max_length: int | None = None) -> str:
+def encode_message(message: Message | str, level: int = _JSON_LEVEL, *, max_length: int | None = None) -> str:
     """Return the text that a column holds at a feature level. A plain string is stored as it is.
 
     ``max_length`` shortens each value, or a sentence as a whole.
@@ -25,7 +27,7 @@ def encode_message(message: Message | str, level: int, *, max_length: int | None
     if isinstance(message, str):
         return message[:max_length]
     if level < _JSON_LEVEL:
-        return message.stored_text[:max_length]
+        return as_sentence(message)[:max_length]
     return msgspec.json.encode(shorten(message, max_length), order="deterministic").decode()
 
 
@@ -45,7 +47,7 @@ def decode_message(stored: str, prefix: str) -> Message | None:
             return _DECODER.decode(stored)
         except msgspec.DecodeError:
             pass  # a sentence may begin with any value
-    return parse_message(stored, prefix)
+    return parse_sentence(stored, prefix)
 
 
 def decode_text(stored: str, prefix: str) -> str:

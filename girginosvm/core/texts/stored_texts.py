@@ -1,12 +1,15 @@
-"""The texts that messages have in the database and in the log, by code.
+"""The English sentences that stand for messages in the database below feature level 3.
 
 They never change: nodes of all releases must store the same rows, and the event log is hashed. Users read the texts in
-``MESSAGES`` and in the manifests instead. If one of those changes after a release, its former text is added here.
+``MESSAGES`` and in the manifests instead. If one of those that release 0.2.0 stores changes, its former text is added
+here.
 """
 
 from __future__ import annotations
 
 from typing import Final
+
+from girginosvm.core.texts.messages import MESSAGES, Message
 
 STORED_TEXTS: Final = {
     "step.accepted": "accepted",
@@ -176,3 +179,17 @@ STORED_TEXTS: Final = {
     "event.event.pruned": "{count} events up to {until} were taken out because of their age",
     "event.command.refused": "refused: {why}",
 }
+
+
+def stored_template(code: str) -> str:
+    """Return the stored wording of a message, with placeholders."""
+    return STORED_TEXTS.get(code) or MESSAGES[code]
+
+
+def as_sentence(message: Message) -> str:
+    """Return a message in its stored wording."""
+    values = {
+        name: ", ".join(map(as_sentence, value)) if isinstance(value, list) else value
+        for name, value in message.values.items()
+    }
+    return stored_template(message.code).format(**values)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.parsing.units import GIB, MIB, format_size
-from girginosvm.core.texts.messages import parse_or_text
+from girginosvm.core.texts.stored_messages import decode_value
 from girginosvm.features.diagnostics.facts import Certificate, Facts, FileSystem, OrphanDomain, PoolReport
 from girginosvm.features.diagnostics.messages import check_result
 from girginosvm.features.diagnostics.responses import Check, State
@@ -134,7 +134,7 @@ def check_hypervisor(facts: Facts) -> list[Check]:
         return [check_result("libvirt", "fail", "libvirt.qemu", "libvirt.qemu")]
     versions = {"libvirt": hypervisor.libvirt, "qemu": hypervisor.qemu}
     if hypervisor.acceleration != "kvm":
-        reason = parse_or_text(hypervisor.acceleration_reason, "acceleration")
+        reason = decode_value(hypervisor.acceleration_reason, "acceleration")
         return [check_result("libvirt", "warn", "libvirt.tcg", "libvirt.tcg", **versions, why=reason)]
     return [check_result("libvirt", "ok", "libvirt.ok", **versions)]
 
@@ -299,7 +299,7 @@ def check_operations(facts: Facts) -> list[Check]:
             kind=oldest.kind,
             name=oldest.subject,
             minutes=oldest.minutes,
-            why=parse_or_text(oldest.step, "step"),
+            why=decode_value(oldest.step, "step"),
         )
     ]
 

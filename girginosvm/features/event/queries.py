@@ -18,10 +18,10 @@ from girginosvm.state.event_chain import ChainPosition
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
-from girginosvm.state.sqlite import SHOWN_EVENT
+from girginosvm.state.sqlite import SHOWN_TEXT
 
 COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "why")} | {
-    "text": f"{SHOWN_EVENT}(kind, text)",
+    "text": f"{SHOWN_TEXT}(text, 'event.' || kind)",
     "index": "created_index",
     "at": "at_ms",
     "actor": "actor_name",

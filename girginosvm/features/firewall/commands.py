@@ -70,7 +70,7 @@ def _start_operation(tx: Tx, firewall: VmFirewall, expires_at_ms: int) -> Firewa
         name=firewall.vm_name,
         node=firewall.node,
         generation=firewall.revision + 1,
-        step=message("step.node-away", node=away).stored_text if away else "accepted",
+        step=message("step.node-away", node=away) if away else None,
     )
     return FirewallChange(firewall.vm, operation, rfc3339(expires_at_ms) if expires_at_ms else "")
 

@@ -71,7 +71,7 @@ class ReportTargetReady(Command, frozen=True, kw_only=True):
             (self.port, self.root, self.vm),
         )
         step = message("step.copying", node=nodes.node_name(tx, self.node))
-        operations.set_step(tx, self.vm, step.stored_text)
+        operations.set_step(tx, self.vm, step)
         return {"accepted": True}
 
 
@@ -119,7 +119,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         # DRBD takes two primaries that lose their connection for a split brain, although only one has written.
         replicas.discard_copy(tx, self.vm, self.node)
         names = {"source": nodes.node_name(tx, self.node), "target": nodes.node_name(tx, target)}
-        operations.set_step(tx, self.vm, message("step.arrived", node=names["target"]).stored_text)
+        operations.set_step(tx, self.vm, message("step.arrived", node=names["target"]))
         tx.event("vm.migrated", "vm", self.vm, event_text("vm.migrated", name=row.name, **names))
         return {"accepted": True}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.host.pool_paths import default_format
-from girginosvm.core.texts.messages import event_text, message
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
@@ -131,7 +131,7 @@ def start_migration(
         disk_bytes=0 if is_replicated else sum(disk.size_bytes for disk in disks) + snapshot_bytes(tx, row),
     )
     names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
-    step = message("step.target-prepares", node=names["target"]).stored_text
+    step = message("step.target-prepares", node=names["target"])
     operation = _start_operation(tx, row, "vm.migrate", step)
     tx.event("vm.migration-asked", "vm", vm, event_text("vm.migration-asked", name=row.name, **names))
     return OperationStarted(vm, operation, target)
@@ -165,9 +165,7 @@ def start_disk_copy(
         vcpu=0,
         disk_bytes=disk_bytes,
     )
-    return OperationStarted(
-        row.id, _start_operation(tx, row, kind, message("step.copying-disks").stored_text), row.node
-    )
+    return OperationStarted(row.id, _start_operation(tx, row, kind, message("step.copying-disks")), row.node)
 
 
 def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
@@ -217,7 +215,7 @@ def _insert_migration(tx: Tx, row: Vm, **columns: str | int) -> None:
     )
 
 
-def _start_operation(tx: Tx, row: Vm, kind: str, step: str) -> str:
+def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
     """The VM reaches the next generation with its new node or disks, which ends the operation."""
     return operations.start(
         tx,

@@ -10,7 +10,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.parsing.units import MIB
-from girginosvm.core.texts.messages import parse_message, shown_text
+from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.node import records
 from girginosvm.features.node.processors import host_level, host_processor, level_name
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
@@ -73,7 +73,7 @@ def cordons_of(reader: Reader, *nodes: str) -> dict[str, list[Cordon]]:
 
 def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcessor | None, *, heard: bool) -> Node:
     """Return the REST answer for a node. ``heard`` is false if only its last known state is available."""
-    acceleration_message = parse_message(row.acceleration_reason, "acceleration")
+    acceleration_message = decode_message(row.acceleration_reason, "acceleration")
     return Node(
         id=row.id,
         name=row.name,
@@ -95,7 +95,7 @@ def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcesso
         libvirt=row.libvirt,
         qemu=row.qemu,
         acceleration=row.acceleration,
-        acceleration_reason=shown_text(row.acceleration_reason, acceleration_message),
+        acceleration_reason=acceleration_message.text if acceleration_message else row.acceleration_reason,
         acceleration_said=acceleration_message,
         firmwares=msgspec.json.decode(row.firmwares),
         addresses=msgspec.json.decode(row.addresses),

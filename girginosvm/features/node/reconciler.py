@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.host.tuning_types import DiskIo, HostCapabilities, IoOptions
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.stored_messages import decode_message, encode_message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.capabilities import NodeCapabilities
 from girginosvm.features.node.commands import ReportNode
@@ -47,10 +48,13 @@ class NodeReconciler:
         if self._last_report and not heartbeat_is_due and now_ms - self._last_check_ms < _FACTS_INTERVAL_MS:
             return None
         facts = await self._context.host.facts.observe()
+        # The cluster stores the reason as it is reported, and older releases can show only a sentence.
+        reason = decode_message(facts.acceleration_reason, "acceleration") or facts.acceleration_reason
+        level = await self._context.read(lambda reader: reader.level)
         report = ReportNode(
             node=self._context.node,
             name=self._name,
-            facts=facts,
+            facts=msgspec.structs.replace(facts, acceleration_reason=encode_message(reason, level)),
             reserve_bytes=self._context.settings.reserve_memory_mb * MIB,
             capabilities=with_settings(await self._context.host.facts.capabilities(), self._context.settings),
         )

@@ -5,18 +5,22 @@ from typing import Annotated, Final
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.texts.messages import parse_message, shown_text
+from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.operation import records
 from girginosvm.features.operation.responses import ErrorInfo, Operation, Operations
 from girginosvm.features.operation.service import part_of
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import SHOWN_TEXT
 
 _SQL: Final = "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node"
-COLUMNS: Final = {
-    name: name for name in ("id", "kind", "noun", "subject_id", "subject_name", "state", "step", "actor")
-} | {"node": "node_name", "created_at": "created_at_ms", "finished_at": "finished_at_ms"}
+COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "subject_name", "state", "actor")} | {
+    "step": f"{SHOWN_TEXT}(step, 'step')",
+    "node": "node_name",
+    "created_at": "created_at_ms",
+    "finished_at": "finished_at_ms",
+}
 
 # How users see problems that commands store, by their beginning. Stored texts never change.
 _SHOWN_PROBLEMS: Final = {
@@ -41,7 +45,7 @@ def shown_problem(text: str) -> str:
 
 def _to_response(row: _ListedOperation) -> Operation:
     """Convert a row to a response. Progress is not replicated: the node that does the work adds it."""
-    message = parse_message(row.step, "step")
+    message = decode_message(row.step, "step")
     return Operation(
         id=row.id,
         kind=row.kind,
@@ -50,7 +54,7 @@ def _to_response(row: _ListedOperation) -> Operation:
         subject_name=row.subject_name,
         node=row.node_name or row.node,
         state=row.state,
-        step=shown_text(row.step, message),
+        step=message.text if message else row.step,
         step_said=message,
         progress=None,
         problem=ErrorInfo(row.problem_code, shown_problem(row.problem)) if row.problem_code else None,

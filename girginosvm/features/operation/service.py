@@ -1,5 +1,7 @@
 """Other features use these functions to start an operation in a command, and to end it in the node's report."""
 
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.operation import legacy, requesters
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -32,7 +34,7 @@ def start(
     name: str,
     node: str,
     generation: int,
-    step: str = "accepted",
+    step: Message | None = None,
 ) -> str:
     """Start an operation for a generation of an object, and return its ID.
 
@@ -53,7 +55,7 @@ def start(
         node=node,
         generation=generation,
         state="running",
-        step=step,
+        step=encode_message(step, tx.level) if step else "accepted",
         problem_code="",
         problem="",
         actor=tx.actor.name,
@@ -110,8 +112,9 @@ def prune(tx: Tx, before_ms: int, limit: int) -> int:
     )
 
 
-def set_step(tx: Tx, subject_id: str, text: str) -> None:
+def set_step(tx: Tx, subject_id: str, step: Message | str) -> None:
     """Set what the running operations of an object are doing or waiting for."""
+    text = encode_message(step, tx.level)
     tx.execute(
         "UPDATE operation SET step = ? WHERE subject_id = ? AND state = 'running' AND step <> ?",
         (text, subject_id, text),

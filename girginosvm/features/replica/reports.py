@@ -68,7 +68,7 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             operations.finish(tx, f"{self.vm} copy", 1)
         row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", (self.vm, self.node))
         if row is not None and self.problem:
-            operations.set_step(tx, self.vm, message("step.again", why=self.problem[:400]).stored_text)
+            operations.set_step(tx, self.vm, message("step.again", why=self.problem[:400]))
         if row is not None and replicas.uses_replicas(tx, self.vm):
             self._record_change(tx, row, before["connection"] if before else "")
         return {"accepted": True}

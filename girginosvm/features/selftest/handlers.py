@@ -10,7 +10,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import Acceleration
 from girginosvm.core.parsing.units import MIB, format_size
-from girginosvm.core.texts.messages import parse_message, shown_text
+from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.features.context import NodeContext
 from girginosvm.features.selftest.requests import RunSelftest, SelftestReport, SelftestStep, StepState
 from girginosvm.features.selftest.trial_vm import TrialError, TrialVm, read_qemu_log, uses_vhost
@@ -95,7 +95,7 @@ class _Selftest:
         self._acceleration = facts.acceleration
         if facts.acceleration is Acceleration.KVM:
             return "ok", "VMs run with hardware acceleration"
-        reason = shown_text(facts.acceleration_reason, parse_message(facts.acceleration_reason, "acceleration"))
+        reason = decode_text(facts.acceleration_reason, "acceleration")
         return "warn", f"VMs are emulated, and run slowly: {reason.removesuffix('.')}"
 
     async def _filter(self) -> _Outcome:

@@ -9,7 +9,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.host.processor_types import GuestProcessor
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.processor import service as processors
@@ -63,6 +63,7 @@ class ReportVm(
     ] = ()
     lacks: Annotated[str, field("What the guest gets at its next start: devices or size.", max_length=16, since=2)] = ""
     processor: Annotated[GuestProcessor | None, field("Processor and machine type, if they changed.", since=3)] = None
+    step_message: Annotated[Message | None, field("Code and values of the step.", since=3)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -107,7 +108,7 @@ class ReportVm(
         elif self.failed_generation >= row["generation"]:
             operations.finish(tx, self.vm, self.failed_generation, code=self.problem_code, problem=self.problem)
         elif self.step:
-            operations.set_step(tx, self.vm, self.step)
+            operations.set_step(tx, self.vm, self.step_message or self.step)
         return {"vm": self.vm}
 
     def _delete_vm(self, tx: Tx, vm: Vm) -> dict[str, str]:

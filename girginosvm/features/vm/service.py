@@ -4,7 +4,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
 from girginosvm.core.parsing.units import GIB
-from girginosvm.core.texts.messages import message
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
@@ -67,11 +67,11 @@ def request_change(tx: Tx, row: Vm, kind: str, **columns: str | int) -> Operatio
     if tx.version > 1:
         require_not_migrating(tx, row)
     waits_for = nodes.unreachable_name(tx, row.node) if tx.version > 1 else ""
-    step = message("step.node-away", node=waits_for).stored_text if waits_for else "accepted"
+    step = message("step.node-away", node=waits_for) if waits_for else None
     return OperationStarted(row.id, set_desired(tx, row, kind, step=step, **columns), row.node, waits_for)
 
 
-def set_desired(tx: Tx, row: Vm, kind: str, *, step: str = "accepted", **columns: str | int) -> str:
+def set_desired(tx: Tx, row: Vm, kind: str, *, step: Message | None = None, **columns: str | int) -> str:
     """Write the desired state as the VM's next generation. Returns the operation that waits for its node."""
     generation = row.generation + 1
     assignments = ", ".join(f"{name} = ?" for name in columns)

@@ -16,6 +16,8 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, HostFacts
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.tuning_types import HostCapabilities
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -35,7 +37,7 @@ class LibvirtFacts:
         self._connection = connection
         self._probe_dir = probe_dir
         self._node_name = node_name
-        self._probe: tuple[Acceleration, str] | None = None
+        self._probe: tuple[Acceleration, Message | str] | None = None
         self._probing = asyncio.Lock()
         self._has_io_uring: bool | None = None
         self._processors = ProcessorReader()
@@ -57,7 +59,7 @@ class LibvirtFacts:
             libvirt=libvirt,
             qemu=await _qemu_version(qemu_binary()),
             acceleration=acceleration,
-            acceleration_reason=reason,
+            acceleration_reason=encode_message(reason),
             firmwares=("bios", "uefi") if efi_descriptors(_DESCRIPTOR_DIRECTORIES) else ("bios",),
             addresses=await _addresses(),
         )
@@ -84,7 +86,7 @@ class LibvirtFacts:
         """Return the host's name servers that guests can reach."""
         return name_servers()
 
-    async def _acceleration(self) -> tuple[Acceleration, str]:
+    async def _acceleration(self) -> tuple[Acceleration, Message | str]:
         async with self._probing:
             if self._probe is None:
                 self._probe = await probe_kvm(qemu_binary(), self._probe_dir)

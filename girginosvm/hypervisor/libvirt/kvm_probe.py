@@ -13,7 +13,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration
-from girginosvm.core.texts.messages import message
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.hypervisor.process import run
 
 _BINARIES: Final = ("qemu-system-x86_64", "/usr/libexec/qemu-kvm", "/usr/bin/qemu-kvm")
@@ -78,30 +78,28 @@ def _write_image(directory: Path) -> Path:
 
 async def probe_kvm(
     binary: str, directory: Path, *, device: str = "/dev/kvm", timeout_s: float = _TIMEOUT_S
-) -> tuple[Acceleration, str]:
-    """Return KVM or TCG, and the reason as a sentence. Never raises; when KVM cannot be tested the result is TCG.
+) -> tuple[Acceleration, Message | str]:
+    """Return KVM or TCG, and the reason. Never raises; when KVM cannot be tested the result is TCG.
 
     ``directory`` holds the guest's disk, always under the same name, so that killed processes leave one file at
     most."""
     if not binary:
-        return Acceleration.TCG, message("acceleration.no-qemu").stored_text
+        return Acceleration.TCG, message("acceleration.no-qemu")
     if not _exists(device):
-        return Acceleration.TCG, message("acceleration.no-device", device=device).stored_text
+        return Acceleration.TCG, message("acceleration.no-device", device=device)
     try:
         image = _write_image(directory)
     except OSError as error:
-        return Acceleration.TCG, message(
-            "acceleration.unwritten", place=str(directory), why=str(error.strerror)
-        ).stored_text
+        return Acceleration.TCG, message("acceleration.unwritten", place=str(directory), why=str(error.strerror))
     try:
         result = await run(*probe_argv(binary, "kvm", str(image)), timeout_s=timeout_s)
     except HostError as error:
         if error.code != "program-timeout":
             return Acceleration.TCG, f"{error.detail}."
-        return Acceleration.TCG, message("acceleration.slow", device=device, seconds=f"{timeout_s:g}").stored_text
+        return Acceleration.TCG, message("acceleration.slow", device=device, seconds=f"{timeout_s:g}")
     finally:
         image.unlink(missing_ok=True)
     if result.code != _EXPECTED_EXIT_CODE:
         output = " ".join(result.err.split())[-300:] or f"QEMU exited with code {result.code}"
-        return Acceleration.TCG, message("acceleration.fails", device=device, why=output).stored_text
-    return Acceleration.KVM, message("acceleration.kvm", ms=result.took_ms).stored_text
+        return Acceleration.TCG, message("acceleration.fails", device=device, why=output)
+    return Acceleration.KVM, message("acceleration.kvm", ms=result.took_ms)

@@ -8,7 +8,7 @@ from msgspec import inspect
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import field_metadata
-from girginosvm.core.texts.messages import parse_message
+from girginosvm.core.texts.sentence_parser import parse_sentence
 from girginosvm.features.auth.commands import CreateUser
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.commands import CreateVm
@@ -21,7 +21,7 @@ def validation_error(kind: type[Any], fields: dict[str, Any]) -> str:
     with pytest.raises(Invalid) as caught:
         decode.decode_request(kind, {}, fields, from_text=False)
     for error in caught.value.field_errors:  # equal to what is derived from stored texts
-        assert error.message == parse_message(error.detail, "fault")
+        assert error.message == parse_sentence(error.detail, "fault")
     return str(caught.value.detail)
 
 

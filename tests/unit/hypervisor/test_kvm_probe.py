@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.texts.messages import Message
 from girginosvm.hypervisor.libvirt.facts import cpu_model, efi_descriptors, os_name
 from girginosvm.hypervisor.libvirt.kvm_probe import boot_sector, probe_kvm
 
@@ -19,10 +20,14 @@ def _program(tmp_path: Path, body: str) -> str:
 @pytest.mark.parametrize(
     ("body", "acceleration", "words"),
     [
-        ("exit 33", Acceleration.KVM, "A test guest ran under KVM in"),
+        ("exit 33", Acceleration.KVM, "KVM works: a test VM ran in"),
         ("echo 'no KVM here' >&2; exit 1", Acceleration.TCG, "no KVM here"),
         ("exit 0", Acceleration.TCG, "QEMU exited with code 0"),
-        ("exec tail -f /dev/null", Acceleration.TCG, "did not end within 0.5 s: it is too slow"),
+        (
+            "exec tail -f /dev/null",
+            Acceleration.TCG,
+            "too slow to be used: a small test VM did not finish within 0.5 s",
+        ),
     ],
 )
 async def test_kvm_probe_requires_exit_code_in_time(
@@ -30,14 +35,14 @@ async def test_kvm_probe_requires_exit_code_in_time(
 ) -> None:
     found, reason = await probe_kvm(_program(tmp_path, body), tmp_path / "run", device="/dev/null", timeout_s=0.5)
     assert list((tmp_path / "run").iterdir()) == []
-    assert (found, reason.endswith(".")) == (acceleration, True)
-    assert words in reason
+    assert (found, str(reason).endswith(".")) == (acceleration, True)
+    assert words in str(reason)
 
 
 async def test_kvm_probe_skips_without_device_or_qemu(tmp_path: Path) -> None:
     program = _program(tmp_path, "exit 33")
     assert (await probe_kvm(program, tmp_path / "run", device=str(tmp_path / "kvm")))[0] is Acceleration.TCG
-    assert "No QEMU" in (await probe_kvm("", tmp_path / "run", device="/dev/null"))[1]
+    assert (await probe_kvm("", tmp_path / "run", device="/dev/null"))[1] == Message("acceleration.no-qemu")
 
 
 def test_boot_sector_size_and_signature() -> None:

@@ -222,7 +222,7 @@ class VmReconciler:
         if len(steps) > 1:
             queue.submit(vm.id, partial(self._run_steps, vm, observed.domain, steps))
         elif isinstance(last, plans.Wait):
-            report = build_report(vm, observed.domain, node=self._context.node, step=last.message.stored_text)
+            report = build_report(vm, observed.domain, node=self._context.node, step=last.message)
             self._report_if_changed(vm, queue, report)
         else:
             state.done_generation = vm.generation

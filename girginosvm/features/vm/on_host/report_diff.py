@@ -7,7 +7,9 @@ from typing import Final
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import is_hung, not_responding
-from girginosvm.core.texts.messages import message
+from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.stored_messages import shorten
+from girginosvm.core.texts.stored_texts import as_sentence
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.plan import guest_lacks
 from girginosvm.features.vm.reports import ReportVm
@@ -23,7 +25,7 @@ def build_report(
     domain: ObservedDomain | None,
     *,
     node: str,
-    step: str = "",
+    step: Message | None = None,
     observed_generation: int = 0,
     problem: Problem | None = None,
     disks_never_created: tuple[int, ...] = (),
@@ -34,14 +36,15 @@ def build_report(
         problem = not_responding(vm.name)
     is_transient = problem is not None and problem.code in TRANSIENT_ERRORS
     if problem is not None and is_transient:
-        step = message("step.again", why=problem.detail).stored_text
+        step = message("step.again", why=problem.detail)
     processor = domain.processor if domain and domain.managed and vm.reports_processor else None
     return ReportVm(
         vm=vm.id,
         node=node,
         state=domain.power.value if domain else ("gone" if vm.deletion else PowerState.STOPPED.value),
         reason=(domain.reason if domain else "no domain on the host")[:500],
-        step=step[:500],
+        step=as_sentence(step)[:500] if step else "",
+        step_message=shorten(step, 500) if step else None,
         observed_generation=observed_generation or vm.reported_generation,
         reboots=vm.reboot_requests if observed_generation else vm.reported_reboots,
         acceleration=domain.acceleration.value if domain and domain.acceleration else "",

@@ -7,7 +7,9 @@ import re
 
 import pytest
 
-from girginosvm.core.texts.messages import MESSAGES, Message, parse_message
+from girginosvm.core.texts.messages import MESSAGES, Message
+from girginosvm.core.texts.sentence_parser import parse_sentence
+from girginosvm.core.texts.stored_texts import as_sentence
 from girginosvm.features.event.queries import events_of_entry
 from tests.support.feature_engine import Engine
 from tests.support.recorded_log import record_log
@@ -56,9 +58,9 @@ def test_recorded_log_has_the_messages_of_events() -> None:
 @pytest.mark.parametrize("code", CODES)
 def test_event_text_is_parsed_into_its_message(code: str) -> None:
     message = Message(code, {name: f"{name}-1" for name in re.findall(r"\{(\w+)\}", MESSAGES[code])})
-    parsed = parse_message(message.stored_text, ".".join(code.split(".")[:3]))
+    parsed = parse_sentence(as_sentence(message), ".".join(code.split(".")[:3]))
     assert parsed is not None
-    assert (parsed.code, parsed.text, parsed.stored_text) == (code, message.text, message.stored_text)
+    assert (parsed.code, parsed.text, as_sentence(parsed)) == (code, message.text, as_sentence(message))
 
 
 def test_reasons_for_a_feature_level_are_parsed_one_by_one() -> None:
@@ -66,9 +68,9 @@ def test_reasons_for_a_feature_level_are_parsed_one_by_one() -> None:
         "the cluster goes on to feature level 3: every node that counts supports feature level 3; not heard of for "
         "long, and passed over: n3 (25 h); applying nothing until upgraded: n4"
     )
-    message = parse_message(text, "event.cluster.level-raised")
+    message = parse_sentence(text, "event.cluster.level-raised")
     assert message is not None
-    assert message.stored_text == text
+    assert as_sentence(message) == text
     assert message.text == (
         "the cluster's feature level was raised to 3: all reachable and voting nodes support feature level 3; ignored, "
         "since they have been unreachable for long: n3 (25 h); too old to apply changes until they are upgraded: n4"

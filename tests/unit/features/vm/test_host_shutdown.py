@@ -19,7 +19,7 @@ async def test_no_guest_starts_until_the_shutdown_is_over(harness: ReconcilerHar
     harness.context.host_shutdown.begin()
     FakeDomains(harness.host.state).kill(old, reason=STOP_REASON)
     new = create(harness, "new")
-    waiting = "SELECT 1 FROM operation WHERE subject_id = ? AND step LIKE '%shutting its guests down%'"
+    waiting = "SELECT 1 FROM operation WHERE subject_id = ? AND step LIKE '%step.host-shutdown%'"
     await harness.wait_for(lambda: harness.row(waiting, new), "the new VM to wait")
     await harness.wait_for(lambda: state(harness, old) == "stopped", "the report of the old VM")
     assert (events_of(harness, old)[-1], events_of(harness, new)) == ("stopped", ["defined"])

@@ -43,7 +43,7 @@ async def test_vm_waits_for_its_image_and_names_the_source(cluster: ThreeNodes) 
     image = cluster.upload()
     cluster.peers.may_continue.clear()
     vm = cluster.create("web", image, node="n2")["vm"]
-    await cluster.wait_for(lambda: cluster.step(vm) == "image tiny is being copied from h1", "the wait to be said")
+    await cluster.wait_for(lambda: cluster.step(vm) == "copying image tiny from h1", "the wait to be said")
     progress = cluster.harnesses["n2"].context.progress
     await cluster.wait_for(lambda: progress.get(vm) == 25, "the copy to go on")
     assert [(one.node, one.state) for one in ShowImage(image=image).fetch(cluster.engine.reader).copies] == [
@@ -77,7 +77,7 @@ async def test_damaged_copy_is_never_used_and_reported_once(cluster: ThreeNodes)
     image = cluster.upload()
     cluster.peers.damage = lambda data: data[:-1] + b"x"
     vm = cluster.create("web", image, node="n2")["vm"]
-    said = "image tiny cannot be copied yet: the file from another node has the wrong checksum or size"
+    said = "cannot copy image tiny: the file from another node has the wrong checksum or size; retrying"
     await cluster.wait_for(lambda: cluster.step(vm) == said, "the problem to be said")
     assert list(cluster.image_file("n2", image).parent.glob("*")) == []
     cluster.peers.damage = lambda data: data
@@ -89,7 +89,7 @@ async def test_endless_copy_is_aborted(cluster: ThreeNodes) -> None:
     image = cluster.upload()
     cluster.peers.damage = lambda data: data + bytes(1 << 20)
     vm = cluster.create("web", image, node="n2")["vm"]
-    said = f"image tiny cannot be copied yet: received more than the expected {len(QCOW2):,} bytes"
+    said = f"cannot copy image tiny: received more than the expected {len(QCOW2):,} bytes; retrying"
     await cluster.wait_for(lambda: cluster.step(vm) == said, "the problem to be said")
     assert not cluster.image_file("n2", image).exists()
 
@@ -98,7 +98,7 @@ async def test_copy_waits_for_unreachable_source(cluster: ThreeNodes) -> None:
     image = cluster.upload()
     cluster.peers.unreachable = {NODE}
     vm = cluster.create("web", image, node="n3")["vm"]
-    said = "image tiny cannot be copied yet: n1 is not reached: No route to host"
+    said = "cannot copy image tiny: n1 is not reached: No route to host; retrying"
     await cluster.wait_for(lambda: cluster.step(vm) == said, "the problem to be said")
     assert not cluster.image_file("n3", image).exists()
     cluster.peers.unreachable = set()

@@ -181,7 +181,7 @@ async def test_stopped_vm_is_started_and_not_rebooted(engine: Engine, tmp_path: 
 async def test_unreachable_host_keeps_operation_running(harness: ReconcilerHarness, code: str) -> None:
     harness.host.state.fail("domains.define", code, "libvirt did not answer within 30 s")
     response = {"operation": operation_of(harness, create(harness, "web"))}
-    step = "SELECT step FROM operation WHERE step LIKE '%did not answer%tried again'"
+    step = "SELECT step FROM operation WHERE shown_text(step, 'step') LIKE '%did not answer%; retrying'"
     await harness.wait_for(lambda: harness.row(step), "the operation to say what it waits for")
     assert finished_state(harness, response) is None
     assert await harness.wait_for(lambda: finished_state(harness, response), "the create") == "done"

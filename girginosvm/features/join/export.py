@@ -86,7 +86,7 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         options=None if options == VmOptions() else options,
         pinning=find_pinning(reader, vm.id, vm.node),
         snapshots=msgspec.convert(snapshots_of(reader, vm.id), tuple[ImportedSnapshot, ...], from_attributes=True),
-        schedules=msgspec.convert(schedules_of(reader, vm.id), tuple[ImportedSchedule, ...], from_attributes=True),
+        schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
         saved_processors=_by_processor(saved_processors(reader, vm.id)),
         rows=row_copies.rows_to_bring(reader, holdings, vm.id, decrypt),
     )

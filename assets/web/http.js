@@ -1,5 +1,5 @@
 // Requests to the daemon. The bearer token is kept in memory and in this tab's sessionStorage, never in a cookie.
-import { errorText, t } from "./i18n.js";
+import { errorText, loadErrorTexts, t, translateMessage } from "./i18n.js";
 
 const STORAGE_KEY = "girginosvm.session";
 let session = readSession();
@@ -32,12 +32,12 @@ export class Problem extends Error {
       isNoQuorum
         ? t("refused.no-quorum")
         : body.detail
-          ? errorText({ code, detail: body.detail })
+          ? errorText({ ...body, code })
           : body.title || t("problem.status", { status }),
     );
     this.status = status;
     this.code = code;
-    this.hint = isNoQuorum ? "" : (body.hint ?? "");
+    this.hint = isNoQuorum ? "" : (translateMessage(body.hint_said) ?? body.hint ?? "");
     this.faults = body.faults ?? body.errors ?? [];
   }
 }
@@ -63,7 +63,13 @@ async function readProblem(answer) {
     /* no JSON: the status is all there is */
   }
   if (answer.status === 401 && session) signOut();
-  return new Problem(answer.status, body);
+  return translatedProblem(answer.status, body);
+}
+
+/** The Problem for the body of an answer, in the user's language. */
+export async function translatedProblem(status, body) {
+  if (body.detail_said || body.hint_said || body.errors) await loadErrorTexts();
+  return new Problem(status, body);
 }
 
 /** Send a request; returns the Response, for streams. Throws Problem. */
@@ -149,7 +155,7 @@ export function uploadFile(path, file, progress, key = newKey()) {
       request.setRequestHeader(name, value);
     request.upload.addEventListener("progress", (event) => progress(event.total ? event.loaded / event.total : 0));
     request.addEventListener("load", () =>
-      request.status < 300 ? done(answer()) : fail(new Problem(request.status, answer())),
+      request.status < 300 ? done(answer()) : translatedProblem(request.status, answer()).then(fail),
     );
     request.addEventListener("error", () => fail(new Problem(0, { detail: t("problem.offline"), code: "offline" })));
     request.send(file);

@@ -2,6 +2,10 @@
 
 // Only the catalogues of the language in use are loaded. The server's messages are English already.
 const CATALOGUES = { en: ["en"], tr: ["tr", "tr_messages", "tr_problems"] };
+// The details and hints of errors are many, so they are loaded with the first error.
+const ERROR_CATALOGUES = { tr: "tr_errors" };
+const errorTexts = {};
+const PLACEHOLDER = /\{(\w+)\}/g;
 const STORAGE_KEY = "girginosvm.language";
 let current = readLanguage();
 let catalogue = await loadCatalogue(current);
@@ -10,6 +14,14 @@ document.documentElement.lang = current;
 async function loadCatalogue(name) {
   const modules = await Promise.all(CATALOGUES[name].map((file) => import(`./i18n/${file}.js`)));
   return Object.assign({}, ...modules.map((module) => module.default));
+}
+
+/** Load the translations of errors. If that fails, errors are shown in English. */
+export async function loadErrorTexts() {
+  const name = current;
+  if (!ERROR_CATALOGUES[name] || errorTexts[name]) return;
+  const module = await import(`./i18n/${ERROR_CATALOGUES[name]}.js`).catch(() => null);
+  if (module) errorTexts[name] = new Map(Object.entries(module.default));
 }
 
 function readLanguage() {
@@ -40,8 +52,11 @@ export async function setLanguage(name) {
 
 /** The text for `key`, with `{name}` replaced by `values.name`. A missing key is shown as it is. */
 export function t(key, values = {}) {
-  const text = catalogue[key] ?? key;
-  return text.replace(/\{(\w+)\}/g, (placeholder, name) => (name in values ? String(values[name]) : placeholder));
+  return fill(catalogue[key] ?? key, values);
+}
+
+function fill(template, values) {
+  return template.replace(PLACEHOLDER, (placeholder, name) => (name in values ? String(values[name]) : placeholder));
 }
 
 /** The text for `key`, or null: for keys from the server that this page may not know. */
@@ -51,11 +66,17 @@ export function findText(key) {
 
 /** The text for a code and its values; null if this page does not know the code. Then the English text is shown. */
 export function translate(key, values = {}) {
+  return fillMessage(findText(key), values);
+}
+
+function fillMessage(template, values) {
   const texts = Object.entries(values).map(([name, value]) => [
     name,
     Array.isArray(value) ? joinMessages(value) : typeof value === "number" ? number(value) : value,
   ]);
-  return findText(key) === null || texts.some(([, value]) => value === null) ? null : t(key, Object.fromEntries(texts));
+  return template === null || texts.some(([, value]) => value === null)
+    ? null
+    : fill(template, Object.fromEntries(texts));
 }
 
 function joinMessages(sentences) {
@@ -64,17 +85,37 @@ function joinMessages(sentences) {
 }
 
 /** The text for a message of the server, {code, values}; null if there is none or its code is unknown. */
-export const translateMessage = (message) => message && translate(`says.${message.code}`, message.values);
+export function translateMessage(message) {
+  if (!message) return null;
+  const { code, values = {} } = message;
+  if (findText(`says.${code}`) !== null) return translate(`says.${code}`, values);
+  return code.startsWith("placed.") ? translate(code, values) : translatePhrase(code, values);
+}
+
+/** The code of an error's detail or hint is its English template. One without words suits every language. */
+function translatePhrase(template, values) {
+  const texts = errorTexts[current];
+  if (!texts) return null;
+  const hasWords = /[a-z]/i.test(template.replace(PLACEHOLDER, ""));
+  const word = (kind) => findText(`${kind}.${values[kind]}`)?.toLocaleLowerCase(current) ?? values[kind];
+  return fillMessage(texts.get(template) ?? (hasWords ? null : template), {
+    ...values,
+    resource: texts.get(`resource.${values.resource}`) ?? values.resource,
+    role: word("role"),
+    state: word("state"),
+  });
+}
 
 /**
- * The title of a problem in the user's language, followed by the server's English details. In English the details are
- * enough.
+ * The title and the detail of a problem in the user's language. A detail without a translation stays English. In
+ * English the detail is enough.
  */
-export function errorText({ code, detail }) {
+export function errorText({ code, detail, detail_said: message }) {
   const [, failed, all] = (code === "batch-failed" && /^(\d+) of (\d+) VMs failed$/.exec(detail)) || [];
   if (all) return t("batch.failed", { failed: number(failed), all: number(all) });
   const title = findText(`title.${code}`);
-  return title ? `${title}: ${detail}` : detail;
+  const text = translateMessage(message) ?? detail;
+  return title ? `${title}: ${text}` : text;
 }
 
 /** A number with the separators of the language. */

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Forbidden
+from girginosvm.core.texts.phrases import phrase
 
 
 class Role(StrEnum):
@@ -75,10 +76,18 @@ def authorize(actor: Actor, permission: str) -> None:
     if is_report or is_allowed(actor.role, permission):
         return
     if permission.rpartition(".")[2] == _REPORT_VERB:
-        required = "only nodes have it"
+        required = phrase("only nodes have it")
     else:
-        required = f"it requires the role {'operator' if is_allowed(Role.OPERATOR, permission) else 'admin'}"
+        required = phrase(
+            "it requires the role {role}", role="operator" if is_allowed(Role.OPERATOR, permission) else "admin"
+        )
     raise Forbidden(
         "permission-missing",
-        f"{actor.name} (role {actor.role.value}) does not have the permission {permission}; {required}",
+        phrase(
+            "{actor} (role {role}) does not have the permission {permission}; {required}",
+            actor=actor.name,
+            role=actor.role.value,
+            permission=permission,
+            required=required,
+        ),
     )

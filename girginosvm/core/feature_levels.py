@@ -20,6 +20,7 @@ from girginosvm.core.codec import encode
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
 
 # What each level introduced. Append-only: a released level keeps its number and its meaning.
 LEVELS: Final = {
@@ -151,7 +152,9 @@ def encode_for_level(command: Command, level: int) -> VersionedCommand:
         raise _level_too_low(f"{kind.action.summary!r}", kind.action.levels[0], level)
     if command.needs_version() > version:
         raise _level_too_low(
-            f"{kind.action.summary!r} with these values", kind.action.levels[command.needs_version() - 1], level
+            phrase("{summary} with these values", summary=repr(kind.action.summary)),
+            kind.action.levels[command.needs_version() - 1],
+            level,
         )
     newer_fields = fields_newer_than(kind, version)
     body = encode(command)
@@ -171,11 +174,16 @@ def fields_newer_than(kind: type[Command], version: int) -> tuple[str, ...]:
     return tuple(name for name, since in _introduced_in(kind).items() if since > version)
 
 
-def _level_too_low(subject: str, required_level: int, level: int) -> Conflict:
+def _level_too_low(subject: Message | str, required_level: int, level: int) -> Conflict:
     return Conflict(
         "level-low",
-        f"{subject} requires feature level {required_level}, but the cluster has level {level}",
-        hint="upgrade the nodes that girginosvm membership status lists, then repeat the command",
+        phrase(
+            "{subject} requires feature level {required_level}, but the cluster has level {level}",
+            subject=subject,
+            required_level=required_level,
+            level=level,
+        ),
+        hint=phrase("upgrade the nodes that girginosvm membership status lists, then repeat the command"),
     )
 
 

@@ -12,6 +12,7 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
+from girginosvm.core.texts.phrases import phrase
 
 
 class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,6 +70,6 @@ class NoPeers:
     def _refuse(self, node: str) -> NoReturn:
         raise Unavailable(
             "node-unreachable",
-            f"node {node} is unreachable: this node is not connected to other nodes",
+            phrase("node {node} is unreachable: this node is not connected to other nodes", node=node),
             retry_after_s=2,
         )

@@ -16,6 +16,8 @@ from girginosvm.core.clock import RandomSource
 from girginosvm.core.errors import Conflict, HostError, Unavailable
 from girginosvm.core.parsing.text import read_text
 from girginosvm.core.system import durable_files
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 _PREFIX: Final = "sealed:1:"
 _KEY_BYTES: Final = 32
@@ -23,12 +25,15 @@ _NONCE_BYTES: Final = 12
 T = TypeVar("T")
 
 
-def already_shown(subject: str, hint: str) -> Conflict:
+def already_shown(subject: Message | str, hint: Message | str) -> Conflict:
     """The error for a repeated Idempotency-Key whose first result had a secret, of which only the hash is stored.
 
     ``subject`` names what was created, ``hint`` tells how to get a new one.
     """
-    detail = f"{subject} was created by the first request with this Idempotency-Key; its secret is shown only once"
+    detail = phrase(
+        "{subject} was created by the first request with this Idempotency-Key; its secret is shown only once",
+        subject=subject,
+    )
     return Conflict("secret-shown-once", detail, hint=hint)
 
 
@@ -83,7 +88,7 @@ class Keyring:
             except (InvalidTag, ValueError) as error:
                 reason = error
         raise HostError(
-            "seal-broken", "an encrypted value cannot be decrypted with this node's cluster key"
+            "seal-broken", phrase("an encrypted value cannot be decrypted with this node's cluster key")
         ) from reason
 
     def with_fresh_key(self) -> Keyring:
@@ -115,7 +120,7 @@ def load_keyring(
     """
     if not path.exists():
         if cluster_exists:
-            raise _key_damaged(path, "the file is missing")
+            raise _key_damaged(path, phrase("the file is missing"))
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         new_key = random_source.random_bytes(_KEY_BYTES)
         durable_files.replace_file(path, base64.b64encode(new_key), failpoint_name="cluster-key.rename")
@@ -126,16 +131,18 @@ def load_keyring(
         raise _key_damaged(path, str(error)) from error
     for key in keys:
         if len(key) != _KEY_BYTES:
-            raise _key_damaged(path, f"the key has {len(key)} bytes instead of {_KEY_BYTES}")
+            raise _key_damaged(
+                path, phrase("the key has {count} bytes instead of {key_bytes}", count=len(key), key_bytes=_KEY_BYTES)
+            )
     keyring = Keyring(*keys, random_source=random_source)
     if fingerprint and not hmac.compare_digest(fingerprint, keyring.fingerprint):
-        raise _key_damaged(path, "it is the key of another cluster, or it was changed")
+        raise _key_damaged(path, phrase("it is the key of another cluster, or it was changed"))
     return keyring
 
 
-def _key_damaged(path: Path, reason: str) -> HostError:
-    detail = f"cannot use the cluster key {path}: {reason}"
-    return HostError("cluster-key-damaged", detail, hint="restore the file from a backup or from another node")
+def _key_damaged(path: Path, reason: Message | str) -> HostError:
+    detail = phrase("cannot use the cluster key {path}: {reason}", path=path, reason=reason)
+    return HostError("cluster-key-damaged", detail, hint=phrase("restore the file from a backup or from another node"))
 
 
 class HashingLimiter:
@@ -153,7 +160,9 @@ class HashingLimiter:
         """Run ``work(*arguments)`` in a thread. Raises Unavailable ``sign-in-busy`` if too many are waiting."""
         if self._waiting >= self._max_waiting:
             raise Unavailable(
-                "sign-in-busy", f"too many sign-ins at once: {self._max_waiting} are waiting", retry_after_s=2
+                "sign-in-busy",
+                phrase("too many sign-ins at once: {max_waiting} are waiting", max_waiting=self._max_waiting),
+                retry_after_s=2,
             )
         self._waiting += 1
         try:

@@ -17,6 +17,7 @@ from girginosvm import __version__
 from girginosvm.core.errors import InternalError, Invalid, Problem
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Registry
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import consoles, credentials, openapi, problems, streams
 from girginosvm.http.backend import Backend
 from girginosvm.http.events import EventHub
@@ -94,13 +95,16 @@ def error_middleware(log: Logger) -> Any:
             response = problems.problem_response(problem, instance=request.rel_url.raw_path)
         except web.HTTPMethodNotAllowed as error:
             allowed = ", ".join(sorted(error.allowed_methods))
-            invalid = Invalid("method-not-allowed", f"{request.method} is not supported for this URL; use {allowed}")
+            invalid = Invalid(
+                "method-not-allowed",
+                phrase("{method} is not supported for this URL; use {allowed}", method=request.method, allowed=allowed),
+            )
             response = problems.problem_response(invalid, instance=request.rel_url.raw_path)
             response.headers["Allow"] = allowed
         except web.HTTPNotFound:
             response = problems.problem_response(route_not_found(request), instance=request.rel_url.raw_path)
         except web.HTTPException as error:
-            invalid = Invalid("request-invalid", f"{error.status} {error.reason}")
+            invalid = Invalid("request-invalid", phrase("{status} {reason}", status=error.status, reason=error.reason))
             response = problems.problem_response(invalid, instance=request.rel_url.raw_path)
         except (ConnectionError, asyncio.CancelledError):
             raise
@@ -119,7 +123,9 @@ def _internal_error(request: web.Request, error: Exception, log: Logger) -> web.
     reference = secrets.token_hex(4)
     stack = "".join(traceback.format_exception(error))[-4000:]
     log.error("http.internal-error", reference=reference, method=request.method, path=request.path, stack=stack)
-    detail = f"internal error; details are in the log of this node under reference {reference}"
+    detail = phrase(
+        "internal error; details are in the log of this node under reference {reference}", reference=reference
+    )
     return problems.problem_response(InternalError("internal-error", detail), instance=request.rel_url.raw_path)
 
 

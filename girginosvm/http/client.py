@@ -16,13 +16,14 @@ import msgspec
 
 from girginosvm.core.errors import HostError, Invalid, OutcomeUnknown, Unavailable
 from girginosvm.core.system.tls_without_expiry import ignore_expiry
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.certificates import client_hello
 from girginosvm.http.problems import problem_from_document
 
 T = TypeVar("T")
 _MAX_RESPONSE_BYTES: Final = 4 * 1024 * 1024
 _CONNECT_TIMEOUT_S: Final = 5.0
-_CONNECT_HINT: Final = (
+_CONNECT_HINT: Final = phrase(
     "check the address and port, whether girginosvm is running there, and whether a firewall blocks the port"
 )
 
@@ -49,7 +50,7 @@ def pinned_context(ca: str) -> ssl.SSLContext:
     try:
         context.load_verify_locations(cadata=ca)
     except ssl.SSLError as error:
-        raise Invalid("certificate-unreadable", f"invalid CA certificate: {error}") from error
+        raise Invalid("certificate-unreadable", phrase("invalid CA certificate: {reason}", reason=error)) from error
     return context
 
 
@@ -83,15 +84,24 @@ async def request(
                 content += chunk
             status = response.status
     except aiohttp.ClientSSLError as error:
-        raise HostError("node-strange", f"the certificate of {base} is not trusted: {error}") from error
+        raise HostError(
+            "node-strange", phrase("the certificate of {base} is not trusted: {reason}", base=base, reason=error)
+        ) from error
     except aiohttp.ClientConnectorError as error:
         raise Unavailable(
-            "node-unreachable", f"cannot connect to {base}: {_reason(error)}", hint=_CONNECT_HINT, retry_after_s=2
+            "node-unreachable",
+            phrase("cannot connect to {base}: {reason}", base=base, reason=_reason(error)),
+            hint=_CONNECT_HINT,
+            retry_after_s=2,
         ) from error
     except (aiohttp.InvalidURL, UnicodeError) as error:  # a label of a name may be longer than 63, or empty
-        raise Invalid("url-invalid", f"invalid node URL {base!r}; use for example https://192.0.2.10:1997") from error
+        raise Invalid(
+            "url-invalid", phrase("invalid node URL {base}; use for example https://192.0.2.10:1997", base=repr(base))
+        ) from error
     except (aiohttp.ClientError, TimeoutError) as error:
-        raise OutcomeUnknown("node-silent", f"{base} did not answer: {error or type(error).__name__}") from error
+        raise OutcomeUnknown(
+            "node-silent", phrase("{base} did not answer: {reason}", base=base, reason=error or type(error).__name__)
+        ) from error
     return _decode_response(base, status, content, response_type)
 
 
@@ -109,7 +119,8 @@ async def remote_clock_ms(base: str, *, context: ssl.SSLContext, deadline_s: flo
             return round(parsedate_to_datetime(response.headers["Date"]).timestamp() * 1000) + 500
     except (aiohttp.ClientError, TimeoutError, KeyError, ValueError) as error:
         raise Unavailable(
-            "node-unreachable", f"{base} did not report its time: {error or type(error).__name__}"
+            "node-unreachable",
+            phrase("{base} did not report its time: {reason}", base=base, reason=error or type(error).__name__),
         ) from error
 
 
@@ -121,12 +132,25 @@ def _reason(error: aiohttp.ClientConnectorError) -> str:
 
 def _decode_response(base: str, status: int, content: bytes, response_type: type[T]) -> T:
     if len(content) > _MAX_RESPONSE_BYTES:
-        raise HostError("node-strange", f"the answer of {base} is larger than {_MAX_RESPONSE_BYTES:,} bytes")
+        raise HostError(
+            "node-strange",
+            phrase(
+                "the answer of {base} is larger than {max_response_bytes} bytes",
+                base=base,
+                max_response_bytes=f"{_MAX_RESPONSE_BYTES:,}",
+            ),
+        )
     try:
         if status >= 400:
             raise problem_from_document(msgspec.json.decode(content, type=dict[str, Any]))
         return msgspec.json.decode(content, type=response_type)
     except msgspec.MsgspecError as error:
         raise HostError(
-            "node-strange", f"unexpected answer from {base} (HTTP status {status}); is it a girginosvm node? {error}"
+            "node-strange",
+            phrase(
+                "unexpected answer from {base} (HTTP status {status}); is it a girginosvm node? {reason}",
+                base=base,
+                status=status,
+                reason=error,
+            ),
         ) from error

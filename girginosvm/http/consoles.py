@@ -11,6 +11,7 @@ from aiohttp import web
 
 from girginosvm.core.errors import Forbidden, Problem, Unauthenticated
 from girginosvm.core.host.consoles import ConsoleKind
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import websocket
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.credentials import AccessRecheck
@@ -29,13 +30,13 @@ class ConsoleServer:
 
     def __init__(self, hub: EventHub) -> None:
         self._hub = hub
-        self._limit = ConcurrencyLimit("consoles", "too-many-listeners", maximum=200, max_per_actor=20)
+        self._limit = ConcurrencyLimit(phrase("consoles"), "too-many-listeners", maximum=200, max_per_actor=20)
         self._sockets: set[web.WebSocketResponse] = set()
 
     async def serve_user(self, request: web.Request, ticket: Any, _: Caller, backend: Backend) -> web.StreamResponse:
         """Browsers let pages of any site open a WebSocket, and name the site in ``Origin``."""
         if request.headers.get("Origin") not in (None, f"{request.scheme}://{request.host}"):
-            raise Forbidden("cross-origin", "a page of another site may not open a console")
+            raise Forbidden("cross-origin", phrase("a page of another site may not open a console"))
         caller, vm, kind = backend.redeem_ticket(ticket.ticket)
         assert caller.actor is not None
         mark_authenticated(request, caller.actor.id)
@@ -86,4 +87,6 @@ async def _wait_until_revoked(recheck: AccessRecheck) -> None:
     while True:
         await asyncio.sleep(_RECHECK_INTERVAL_S)
         if not await recheck.still_valid():
-            raise Unauthenticated("token-invalid", "the console was closed: your session or permission has ended")
+            raise Unauthenticated(
+                "token-invalid", phrase("the console was closed: your session or permission has ended")
+            )

@@ -17,6 +17,7 @@ from aiohttp import web
 
 from girginosvm.core.access import Actor, Role, is_allowed
 from girginosvm.core.errors import Forbidden, Problem, Unauthenticated, Unavailable
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.peer_client import ACTOR_HEADER, decode_actor, peer_certificate
 
@@ -59,7 +60,7 @@ def check_same_origin(request: web.Request) -> None:
         "none",
     ):
         raise Forbidden(
-            "cross-origin", "the request comes from a page of another site, which may not change anything here"
+            "cross-origin", phrase("the request comes from a page of another site, which may not change anything here")
         )
 
 
@@ -79,14 +80,14 @@ async def authenticate(request: web.Request, backend: Backend, *, public: bool, 
             return Caller(actor=Actor("local", "local", "root", Role.ADMIN, "local"), address="local")
         raise Unauthenticated(
             "sign-in-needed",
-            "sign-in required: the request has no token",
-            hint="create a token as root on a node: girginosvm token create NAME",
+            phrase("sign-in required: the request has no token"),
+            hint=phrase("create a token as root on a node: girginosvm token create NAME"),
         )
     if len(token) > _MAX_TOKEN_LENGTH:
-        raise Unauthenticated("token-invalid", "invalid or expired token")
+        raise Unauthenticated("token-invalid", phrase("invalid or expired token"))
     caller = await backend.authenticate(token, client_address(request))
     if caller.must_change_password and not permission.startswith("self."):
-        raise Forbidden("password-must-change", "change your one-time password first: POST /v1/auth/password")
+        raise Forbidden("password-must-change", phrase("change your one-time password first: POST /v1/auth/password"))
     return _as_viewer(caller, permission) if caller.is_isolated and request.method in _SAFE_METHODS else caller
 
 
@@ -100,8 +101,10 @@ def _as_viewer(caller: Caller, permission: str) -> Caller:
     if not is_allowed(Role.VIEWER, permission):
         raise Unavailable(
             "node-cut-off",
-            "no contact with a leader for a minute: this node cannot check whether you still have this permission",
-            hint="connect to another node, or run the command as root on this node",
+            phrase(
+                "no contact with a leader for a minute: this node cannot check whether you still have this permission"
+            ),
+            hint=phrase("connect to another node, or run the command as root on this node"),
             retry_after_s=10,
         )
     return msgspec.structs.replace(caller, actor=msgspec.structs.replace(caller.actor, role=Role.VIEWER))

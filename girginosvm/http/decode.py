@@ -14,9 +14,10 @@ import msgspec
 from multidict import MultiMapping
 
 from girginosvm.core.action import Query, Request
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import FieldError, Invalid, field_error
 from girginosvm.core.fields import field, field_metadata
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.http.validation_messages import describe_validation_error
 
 MAX_DEPTH: Final = 32
@@ -58,12 +59,14 @@ def decode_body(kind: type[R], path: Mapping[str, str], content: bytes) -> R:
     except RecursionError as error:
         raise _too_deep() from error
     except msgspec.ValidationError as error:
-        detail = "the body must be a JSON object"
-        raise Invalid("body-invalid", detail, errors=(FieldError("", "expected an object"),)) from error
+        detail = phrase("the body must be a JSON object")
+        raise Invalid("body-invalid", detail, errors=(field_error("", phrase("expected an object")),)) from error
     except msgspec.DecodeError as error:
         reason = str(error).removeprefix("JSON is malformed: ")
         raise Invalid(
-            "body-not-json", f"the body is not valid JSON: {reason}", errors=(FieldError("", reason),)
+            "body-not-json",
+            phrase("the body is not valid JSON: {reason}", reason=reason),
+            errors=(field_error("", reason),),
         ) from error
     if not getattr(kind, "max_bytes_with_token", 0):
         _check_count(fields)
@@ -78,12 +81,12 @@ def decode_body(kind: type[R], path: Mapping[str, str], content: bytes) -> R:
 
 
 def _check_count(fields: Mapping[str, msgspec.Raw]) -> None:
-    detail = f"too many values; at most {_MAX_VALUES:,} are allowed"
+    detail = phrase("too many values; at most {max_values} are allowed", max_values=f"{_MAX_VALUES:,}")
     if len(fields) > _MAX_VALUES:
-        raise _invalid_request([FieldError("", detail)], from_text=False)
+        raise _invalid_request([field_error("", detail)], from_text=False)
     for name, value in fields.items():
         if _estimate_values(value) > _MAX_VALUES:
-            raise _invalid_request([_field_error(name, detail)], from_text=False)
+            raise _invalid_request([_named_field_error(name, detail)], from_text=False)
 
 
 def _estimate_values(value: msgspec.Raw) -> int:
@@ -104,15 +107,19 @@ def _check_duplicate_names(content: bytes) -> None:
         duplicates.append([name for name, count in names.items() if count > 1] if len(names) < len(pairs) else [])
 
     json.loads(content, object_pairs_hook=record_duplicates, parse_int=str)
-    errors = [_field_error(name, "occurs twice") for name in duplicates.pop()]
-    errors += [FieldError("", f"{name[:100]!r} occurs twice in one object") for names in duplicates for name in names]
+    errors = [_named_field_error(name, phrase("occurs twice")) for name in duplicates.pop()]
+    errors += [
+        field_error("", phrase("{name} occurs twice in one object", name=repr(name[:100])))
+        for names in duplicates
+        for name in names
+    ]
     if errors:
         raise _invalid_request(errors, from_text=False)
 
 
 def _too_deep() -> Invalid:
-    detail = f"the body is nested deeper than {MAX_DEPTH} levels"
-    return Invalid("body-too-deep", detail, errors=(FieldError("", detail),))
+    detail = phrase("the body is nested deeper than {max_depth} levels", max_depth=MAX_DEPTH)
+    return Invalid("body-too-deep", detail, errors=(field_error("", detail),))
 
 
 def _check_depth(content: bytes) -> None:
@@ -137,7 +144,11 @@ def parse_query(parameters: MultiMapping[str]) -> dict[str, str]:
     fields: dict[str, str] = {}
     for name, value in parameters.items():
         if name in fields:
-            raise Invalid("query-invalid", f"{name} occurs twice", errors=(_field_error(name, "occurs twice"),))
+            raise Invalid(
+                "query-invalid",
+                phrase("{name} occurs twice", name=name),
+                errors=(_named_field_error(name, phrase("occurs twice")),),
+            )
         fields[name] = value
     return fields
 
@@ -145,9 +156,12 @@ def parse_query(parameters: MultiMapping[str]) -> dict[str, str]:
 def reject_query(parameters: MultiMapping[str]) -> None:
     """Raise Invalid if a command has a query string: its fields belong into the body."""
     if parameters:
-        errors = tuple(_field_error(name, "not allowed in the query string") for name in list(parameters)[:_MAX_ERRORS])
+        errors = tuple(
+            _named_field_error(name, phrase("not allowed in the query string"))
+            for name in list(parameters)[:_MAX_ERRORS]
+        )
         raise Invalid(
-            "query-invalid", "this request has no query parameters; send the fields in the body", errors=errors
+            "query-invalid", phrase("this request has no query parameters; send the fields in the body"), errors=errors
         )
 
 
@@ -156,7 +170,7 @@ def decode_request(kind: type[R], path: Mapping[str, str], fields: Mapping[str, 
 
     Raises Invalid with all errors, not only the first one. ``from_text``: the values are text from a query string.
     """
-    errors = [_field_error(name, "already given in the path") for name in fields if name in path]
+    errors = [_named_field_error(name, phrase("already given in the path")) for name in fields if name in path]
     if not errors:
         try:
             request: R = _convert({**fields, **path}, kind, from_text=from_text)
@@ -176,7 +190,10 @@ def _convert(value: Any, value_type: Any, *, from_text: bool) -> Any:
 
 
 def _invalid_request(errors: list[FieldError], *, from_text: bool) -> Invalid:
-    detail = "; ".join(f"{error.pointer[1:] or 'body'}: {error.detail}" for error in errors[:5])
+    detail = clauses(
+        phrase("{field}: {reason}", field=error.pointer[1:] or "body", reason=error.message or error.detail)
+        for error in errors[:5]
+    )
     return Invalid("query-invalid" if from_text else "body-invalid", detail, errors=tuple(errors[:_MAX_ERRORS]))
 
 
@@ -184,12 +201,12 @@ def _field_errors(kind: type[Request], values: Mapping[str, Any], *, from_text: 
     hints = typing.get_type_hints(kind, include_extras=True)
     metadata = field_metadata(kind)
     unknown = (name for name in values if name not in kind.__struct_encode_fields__)
-    errors = [_field_error(name, "unknown field") for name in islice(unknown, _MAX_ERRORS)]
+    errors = [_named_field_error(name, phrase("unknown field")) for name in islice(unknown, _MAX_ERRORS)]
     for field_definition in msgspec.structs.fields(kind):
         name = field_definition.encode_name
         if name not in values:
             if field_definition.required:
-                errors.append(_field_error(name, message("fault.missing")))
+                errors.append(_named_field_error(name, message("fault.missing")))
             continue
         try:
             _convert(values[name], hints[field_definition.name], from_text=from_text)
@@ -214,7 +231,7 @@ def _to_field_error(
     steps = _PATH_STEP.findall(path[1]) if path else []
     pointer = prefix + "".join("/" + _escape_pointer(name or position) for name, position in steps)
     description = text[: path.start()] if path else text
-    return _to_error(pointer, describe_validation_error(description, _value_at(value, steps), metadata))
+    return field_error(pointer, describe_validation_error(description, _value_at(value, steps), metadata))
 
 
 def _value_at(value: Any, steps: list[tuple[str, str]]) -> Any:
@@ -240,12 +257,8 @@ def _decode_one_level(value: Any) -> Any:
         return bytes(value).decode()
 
 
-def _field_error(name: str, detail: str | Message) -> FieldError:
-    return _to_error(f"/{_escape_pointer(name[:100])}", detail)
-
-
-def _to_error(pointer: str, detail: str | Message) -> FieldError:
-    return FieldError(pointer, detail) if isinstance(detail, str) else FieldError(pointer, detail.text, detail)
+def _named_field_error(name: str, detail: str | Message) -> FieldError:
+    return field_error(f"/{_escape_pointer(name[:100])}", detail)
 
 
 def _escape_pointer(name: str) -> str:

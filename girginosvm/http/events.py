@@ -20,6 +20,7 @@ from aiohttp import web
 from girginosvm.core.access import Role
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Invalid, Problem
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.credentials import AccessRecheck
 from girginosvm.http.limits import ConcurrencyLimit
@@ -106,7 +107,7 @@ class EventHub:
         self._oldest_index = index
         self._subscribers: set[Subscriber] = set()
         self._limit = ConcurrencyLimit(
-            "live streams", "too-many-listeners", maximum=_MAX_SUBSCRIBERS, max_per_actor=_MAX_PER_USER
+            phrase("live streams"), "too-many-listeners", maximum=_MAX_SUBSCRIBERS, max_per_actor=_MAX_PER_USER
         )
         self._load_events = load_events
         self._filter_events = filter_events
@@ -155,7 +156,9 @@ class EventHub:
         """Return all changes after this event id, or None if some of them are no longer in memory."""
         match = _EVENT_ID.fullmatch(event_id)
         if match is None:
-            raise Invalid("event-id-invalid", "invalid event ID; use the id of the last event that was received")
+            raise Invalid(
+                "event-id-invalid", phrase("invalid event ID; use the id of the last event that was received")
+            )
         incarnation, index = match[1], int(match[2])
         if incarnation != self.incarnation or not self._oldest_index <= index <= self.index:
             return None

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 
 class ConcurrencyLimit:
@@ -16,7 +18,7 @@ class ConcurrencyLimit:
     ``subject`` names the kind in messages. ``code`` is the problem code for rejected requests.
     """
 
-    def __init__(self, subject: str, code: str, *, maximum: int, max_per_actor: int) -> None:
+    def __init__(self, subject: Message, code: str, *, maximum: int, max_per_actor: int) -> None:
         self._subject = subject
         self._code = code
         self._maximum = maximum
@@ -28,10 +30,18 @@ class ConcurrencyLimit:
         """Count one more request of this user until the context ends. Raises Unavailable above the limit."""
         if self._count_by_actor[actor.id] >= self._max_per_actor:
             count = f"{self._max_per_actor} {self._subject}"
-            detail = f"{actor.name} has {count} open on this node, which is the limit for one user"
-            raise Unavailable(self._code, detail, hint="close one of them, or connect to another node", retry_after_s=5)
+            detail = phrase(
+                "{actor} has {count} open on this node, which is the limit for one user", actor=actor.name, count=count
+            )
+            raise Unavailable(
+                self._code, detail, hint=phrase("close one of them, or connect to another node"), retry_after_s=5
+            )
         if self._count_by_actor.total() >= self._maximum:
-            detail = f"{self._maximum} {self._subject} are open on this node, which is its limit"
+            detail = phrase(
+                "{maximum} {subject} are open on this node, which is its limit",
+                maximum=self._maximum,
+                subject=self._subject,
+            )
             raise Unavailable(self._code, detail, retry_after_s=5)
         self._count_by_actor[actor.id] += 1
         try:

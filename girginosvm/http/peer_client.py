@@ -23,6 +23,7 @@ from girginosvm.core.errors import Forbidden, HostError, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import websocket
 from girginosvm.http.problems import problem_from_document
 
@@ -48,7 +49,9 @@ def decode_actor(header: str) -> Actor:
     try:
         return msgspec.json.decode(base64.b64decode(header, validate=True), type=Actor)
     except (ValueError, msgspec.MsgspecError) as error:
-        raise Forbidden("peer-unreadable", f"invalid user in the request of another node: {error}") from error
+        raise Forbidden(
+            "peer-unreadable", phrase("invalid user in the request of another node: {reason}", reason=error)
+        ) from error
 
 
 class PeerClient:
@@ -93,7 +96,7 @@ class PeerClient:
             raise _unreachable(address, error) from error
         if member_from_certificate(channel.socket.get_extra_info("peercert"), self._cluster) != node:
             await channel.close()
-            raise HostError("node-strange", f"{address} does not belong to {node}")
+            raise HostError("node-strange", phrase("{address} does not belong to {node}", address=address, node=node))
         return channel
 
     async def probe(self, node: str, address: str = "") -> ProbeResult:
@@ -140,7 +143,13 @@ class PeerClient:
             member = member_from_certificate(writer.get_extra_info("peercert"), self._cluster)
             if member != node:
                 raise HostError(
-                    "node-strange", f"{address} belongs to {member or 'no member of this cluster'}, not to {node}"
+                    "node-strange",
+                    phrase(
+                        "{address} belongs to {member}, not to {node}",
+                        address=address,
+                        member=member or phrase("no member of this cluster"),
+                        node=node,
+                    ),
                 )
             header_lines = "".join(f"{name}: {value}\r\n" for name, value in {"Host": address, **headers}.items())
             writer.write(f"GET {path} HTTP/1.0\r\n{header_lines}\r\n".encode())
@@ -155,7 +164,9 @@ class PeerClient:
 
 def _unreachable(address: str, error: BaseException) -> Unavailable:
     return Unavailable(
-        "node-unreachable", f"cannot connect to {address}: {error or type(error).__name__}", retry_after_s=2
+        "node-unreachable",
+        phrase("cannot connect to {address}: {reason}", address=address, reason=error or type(error).__name__),
+        retry_after_s=2,
     )
 
 
@@ -181,7 +192,12 @@ async def _read_response_head(address: str, reader: asyncio.StreamReader, partia
         problem = problem_from_document(msgspec.json.decode(body, type=dict[str, Any]))
     except msgspec.MsgspecError as error:
         raise HostError(
-            "node-strange", f"unexpected answer from {address}: {f'HTTP status {status}' if status else 'not HTTP'}"
+            "node-strange",
+            phrase(
+                "unexpected answer from {address}: {status}",
+                address=address,
+                status=phrase("HTTP status {status}", status=status) if status else phrase("not HTTP"),
+            ),
         ) from error
     raise problem
 
@@ -214,5 +230,12 @@ async def _read_chunks(
         yield chunk
     if length is not None and received < length:
         raise Unavailable(
-            "node-unreachable", f"connection to {address} lost after {received:,} of {length:,} bytes", retry_after_s=2
+            "node-unreachable",
+            phrase(
+                "connection to {address} lost after {received} of {length} bytes",
+                address=address,
+                received=f"{received:,}",
+                length=f"{length:,}",
+            ),
+            retry_after_s=2,
         )

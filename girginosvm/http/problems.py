@@ -8,6 +8,8 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.errors import Invalid, Problem, ProblemBody, problem_from_body
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.sentence_parser import parse_sentence
 
 CONTENT_TYPE: Final = "application/problem+json"
@@ -76,6 +78,6 @@ def problem_response(problem: Problem, *, instance: str = "") -> web.Response:
     return web.Response(body=body, status=status, content_type=CONTENT_TYPE, headers=headers)
 
 
-def invalid_header(name: str, detail: str) -> Invalid:
+def invalid_header(name: str, detail: Message | str) -> Invalid:
     """Return the problem for an invalid header."""
-    return Invalid("header-invalid", f"{name}: {detail}")
+    return Invalid("header-invalid", phrase("{name}: {detail}", name=name, detail=detail))

@@ -10,7 +10,8 @@ from typing import Final
 
 from aiohttp import web
 
-from girginosvm.core.errors import FieldError, Invalid, Unavailable
+from girginosvm.core.errors import Invalid, Unavailable, field_error
+from girginosvm.core.texts.phrases import phrase
 
 MAX_BYTES: Final = 1024 * 1024
 # Limit for clients that have not signed in.
@@ -47,8 +48,8 @@ def reject_compressed(request: web.Request) -> None:
     """Raise Invalid ``content-type-wrong`` for a compressed body, whose real size is not known in advance."""
     encoding = request.headers.get("Content-Encoding", "identity").strip().lower()
     if encoding not in ("", "identity"):
-        detail = f"compressed bodies are not supported (Content-Encoding: {encoding[:40]})"
-        raise Invalid("content-type-wrong", detail, hint="send the body uncompressed, without Content-Encoding")
+        detail = phrase("compressed bodies are not supported (Content-Encoding: {encoding})", encoding=encoding[:40])
+        raise Invalid("content-type-wrong", detail, hint=phrase("send the body uncompressed, without Content-Encoding"))
 
 
 async def _read(request: web.Request, limit: int, maximum: int, check_start: CheckStart | None) -> bytes:
@@ -63,7 +64,9 @@ async def _read(request: web.Request, limit: int, maximum: int, check_start: Che
                     await check_start(bytes(data[:limit]))
                     check_start = None
     except TimeoutError as error:
-        raise Unavailable("body-slow", f"the body was not received within {_TIMEOUT_S:g} s") from error
+        raise Unavailable(
+            "body-slow", phrase("the body was not received within {timeout_s} s", timeout_s=f"{_TIMEOUT_S:g}")
+        ) from error
     return bytes(data)
 
 
@@ -71,7 +74,11 @@ def _check_encoding(request: web.Request, data: bytes) -> bytes:
     content_type = request.content_type if "Content-Type" in request.headers else "missing"
     if content_type != "application/json":
         raise Invalid(
-            "content-type-wrong", f"the Content-Type of the body must be application/json, not {content_type[:100]}"
+            "content-type-wrong",
+            phrase(
+                "the Content-Type of the body must be application/json, not {content_type}",
+                content_type=content_type[:100],
+            ),
         )
     encoding = (request.charset or json.detect_encoding(data)).lower()
     try:
@@ -80,10 +87,12 @@ def _check_encoding(request: web.Request, data: bytes) -> bytes:
         data.decode()
     except ValueError as error:
         raise Invalid(
-            "body-not-json", f"the body is not valid JSON: {error}", errors=(FieldError("", str(error)),)
+            "body-not-json",
+            phrase("the body is not valid JSON: {reason}", reason=error),
+            errors=(field_error("", str(error)),),
         ) from error
     return data.removeprefix(codecs.BOM_UTF8)
 
 
 def _too_large(limit: int) -> Invalid:
-    return Invalid("body-too-large", f"the body is larger than {limit:,} bytes")
+    return Invalid("body-too-large", phrase("the body is larger than {limit} bytes", limit=f"{limit:,}"))

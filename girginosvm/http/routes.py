@@ -17,8 +17,9 @@ from aiohttp import web
 from girginosvm.core import access
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, ListQuery, Precondition, Query, Request, StreamingRequest
-from girginosvm.core.errors import FieldError, Invalid, NotFound, PreconditionFailed
+from girginosvm.core.errors import Invalid, NotFound, PreconditionFailed, field_error
 from girginosvm.core.registry import Registry
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import credentials, decode, request_body
 from girginosvm.http.backend import Backend, Caller, Result
 from girginosvm.http.decode import ReadOptions, read_option_names
@@ -139,7 +140,10 @@ class Routes:
     async def _check_join_token(self, start: bytes) -> None:
         match = _JOIN_TOKEN.match(start)
         if match is None:
-            raise Invalid("body-too-large", f"a body of more than {len(start):,} bytes must begin with a join token")
+            raise Invalid(
+                "body-too-large",
+                phrase("a body of more than {count} bytes must begin with a join token", count=f"{len(start):,}"),
+            )
         await self._backend.check_join_token(match[1].decode())
 
     def _precondition(self, request: web.Request, kind: type[Command]) -> Precondition | None:
@@ -152,7 +156,7 @@ class Routes:
             path = path.rpartition("/")[0]
         query = self._queries_by_path.get(path)
         if query is None or issubclass(query, ListQuery) or query.action.path_fields != kind.action.path_fields:
-            raise Invalid("if-match-meaningless", f"If-Match is not supported for {kind.action.path}")
+            raise Invalid("if-match-meaningless", phrase("If-Match is not supported for {path}", path=kind.action.path))
         expected = [tag.strip() for tag in header.split(",")]
 
         def check(value: Any) -> None:
@@ -160,8 +164,12 @@ class Routes:
             if current not in expected:
                 raise PreconditionFailed(
                     "etag-mismatch",
-                    f"the object was changed in the meantime: its ETag is {current}, not {header[:200]}",
-                    hint="read it again, then repeat the change",
+                    phrase(
+                        "the object was changed in the meantime: its ETag is {current}, not {header}",
+                        current=current,
+                        header=header[:200],
+                    ),
+                    hint=phrase("read it again, then repeat the change"),
                 )
 
         return Precondition(decode.decode_request(query, request.match_info, {}, from_text=True), check)
@@ -239,8 +247,10 @@ def select_fields(value: Any, wanted: str, response_type: Any) -> Any:
         unknown = [name for name in names if name not in item.__struct_encode_fields__]
         if unknown:
             known = ", ".join(item.__struct_encode_fields__)
-            detail = f"unknown field {', '.join(unknown)[:200]}; available: {known}"
-            raise Invalid("fields-unknown", detail, errors=(FieldError("/fields", detail),))
+            detail = phrase(
+                "unknown field {unknown}; available: {known}", unknown=", ".join(unknown)[:200], known=known
+            )
+            raise Invalid("fields-unknown", detail, errors=(field_error("/fields", detail),))
     data = msgspec.to_builtins(value)
     if "items" in hints:
         return {**data, "items": [{name: row[name] for name in names if name in row} for row in data["items"]]}
@@ -249,10 +259,10 @@ def select_fields(value: Any, wanted: str, response_type: Any) -> Any:
 
 def route_not_found(request: web.Request) -> NotFound:
     """Return the problem for an unknown path."""
-    hint = "GET /v1/openapi.json lists all URLs"
+    hint = phrase("GET /v1/openapi.json lists all URLs")
     if request.path.startswith("/v1/") and request.path.endswith("/"):
-        hint = f"remove the slash at the end: {request.path.rstrip('/')[:200]}"
-    return NotFound("route-missing", f"the URL {request.path[:200]} does not exist", hint=hint)
+        hint = phrase("remove the slash at the end: {value}", value=request.path.rstrip("/")[:200])
+    return NotFound("route-missing", phrase("the URL {path} does not exist", path=request.path[:200]), hint=hint)
 
 
 def _actor(caller: Caller) -> Actor:
@@ -264,7 +274,7 @@ def _actor(caller: Caller) -> Actor:
 def _min_index(request: web.Request) -> int:
     text = request.headers.get("X-Min-Index", "0")
     if not re.fullmatch(r"[0-9]{1,18}", text):
-        raise invalid_header("X-Min-Index", "must be a log index")
+        raise invalid_header("X-Min-Index", phrase("must be a log index"))
     return int(text)
 
 
@@ -280,7 +290,11 @@ def change_reason(request: web.Request) -> str:
         text = text if decoded.isascii() else decoded
     if len(text) > _MAX_REASON_LENGTH or not text.isprintable():
         raise invalid_header(
-            "X-Why", f"must have at most {_MAX_REASON_LENGTH} printable characters, as UTF-8 or percent-encoded"
+            "X-Why",
+            phrase(
+                "must have at most {max_reason_length} printable characters, as UTF-8 or percent-encoded",
+                max_reason_length=_MAX_REASON_LENGTH,
+            ),
         )
     return text
 
@@ -294,7 +308,7 @@ def ascii_header(request: web.Request, name: str) -> str:
     if text is None:
         return ""
     if not _PRINTABLE.fullmatch(text):
-        raise invalid_header(name, "must have 1 to 200 printable ASCII characters")
+        raise invalid_header(name, phrase("must have 1 to 200 printable ASCII characters"))
     return text
 
 
@@ -306,8 +320,12 @@ def idempotency_key(request: web.Request, kind: type[Request]) -> str:
     """
     key = ascii_header(request, "Idempotency-Key")
     if key and not kind.idempotent and kind.action.method != "GET":
-        detail = f"{kind.action.method} {kind.action.path} does not support Idempotency-Key"
-        raise Invalid("key-meaningless", detail, hint="send it without the key; check the result before a repetition")
+        detail = phrase(
+            "{method} {path} does not support Idempotency-Key", method=kind.action.method, path=kind.action.path
+        )
+        raise Invalid(
+            "key-meaningless", detail, hint=phrase("send it without the key; check the result before a repetition")
+        )
     return key
 
 

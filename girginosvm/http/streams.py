@@ -14,6 +14,7 @@ from typing import Final
 from aiohttp import web
 
 from girginosvm.core.action import AgentRequest
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.consoles import ConsoleServer
 from girginosvm.http.credentials import AccessRecheck
@@ -30,8 +31,8 @@ _WRITE_TIMEOUT_S: Final = 10.0
 
 def handlers(hub: EventHub, consoles: ConsoleServer) -> dict[str, StreamingHandler]:
     """Return the handlers of all streaming requests by action name."""
-    console_limit = ConcurrencyLimit("consoles", "too-many-listeners", maximum=200, max_per_actor=20)
-    upload_limit = ConcurrencyLimit("uploads", "too-many-uploads", maximum=32, max_per_actor=4)
+    console_limit = ConcurrencyLimit(phrase("consoles"), "too-many-listeners", maximum=200, max_per_actor=20)
+    upload_limit = ConcurrencyLimit(phrase("uploads"), "too-many-uploads", maximum=32, max_per_actor=4)
     return {
         "FollowEvents": hub.serve_stream,
         "UploadImage": partial(receive_upload, limit=upload_limit),

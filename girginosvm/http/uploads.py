@@ -15,6 +15,7 @@ from aiohttp import StreamReader, web
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Invalid, OutcomeUnknown, disk_error
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Backend, Caller, Upload
 from girginosvm.http.limits import ConcurrencyLimit
 from girginosvm.http.request_body import reject_compressed
@@ -58,7 +59,7 @@ async def _save_body(request: web.Request, path: Path, check_size: CheckSize) ->
     except ConnectionError:
         raise
     except OSError as error:
-        raise disk_error("upload-failed", "cannot save the upload", error) from error
+        raise disk_error("upload-failed", phrase("cannot save the upload"), error) from error
 
 
 async def _copy_body(request: web.Request, path: Path, check_size: CheckSize) -> tuple[int, str]:
@@ -76,7 +77,7 @@ async def _copy_body(request: web.Request, path: Path, check_size: CheckSize) ->
         await loop.run_in_executor(None, os.fsync, file.fileno())
     failpoint("upload.write:after")
     if not size:
-        raise Invalid("body-empty", "the request has no body; send the file as the body")
+        raise Invalid("body-empty", phrase("the request has no body; send the file as the body"))
     return size, digest.hexdigest()
 
 
@@ -93,8 +94,10 @@ async def _read_chunks(content: StreamReader) -> AsyncGenerator[bytes, None]:
             async with asyncio.timeout(_STALL_TIMEOUT_S - waited_s):
                 chunk = await content.read(_CHUNK_BYTES)
         except TimeoutError as error:
-            detail = (
-                f"upload stopped: less than {_MIN_BYTES_PER_TIMEOUT:,} bytes were received in {_STALL_TIMEOUT_S:g} s"
+            detail = phrase(
+                "upload stopped: less than {min_bytes_per_timeout} bytes were received in {stall_timeout_s} s",
+                min_bytes_per_timeout=f"{_MIN_BYTES_PER_TIMEOUT:,}",
+                stall_timeout_s=f"{_STALL_TIMEOUT_S:g}",
             )
             raise OutcomeUnknown("upload-stalled", detail) from error
         if not chunk:

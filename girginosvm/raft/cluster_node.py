@@ -17,6 +17,7 @@ from girginosvm.core.clock import Clock, RandomSource
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.log_entries import ApplyResult, ConfChange, Entry
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft import subscriptions
 from girginosvm.raft.apply.apply_loop import Retention
 from girginosvm.raft.apply.apply_thread import ApplyThread
@@ -198,7 +199,7 @@ class ClusterNode:
     def _run_in_step(self, call: Callable[[], None]) -> None:
         """Run a call at the beginning of the next step. Raises `Unavailable` if this node is stopping."""
         if self._loop is None:
-            raise Unavailable("stopping", "this node is stopping", retry_after_s=1)
+            raise Unavailable("stopping", phrase("this node is stopping"), retry_after_s=1)
         self._queued_calls.append(call)
         self._schedule_step(self._loop)
 

@@ -20,6 +20,7 @@ from girginosvm.core.clock import Clock, RandomSource
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.log_entries import ApplyResult, ConfChange, Entry
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.apply.apply_loop import Retention
 from girginosvm.raft.apply.apply_thread import Applier
 from girginosvm.raft.apply.snapshot_files import SnapshotStore
@@ -94,13 +95,21 @@ class RawNode:
         After `NoQuorum` or `Unavailable` the command is certainly not applied. After `OutcomeUnknown` it may be.
         """
         if self.stop_reason or self.halt_reason:
-            callback(Unavailable("halted", f"this node has stopped: {self.stop_reason or self.halt_reason}"))
+            callback(
+                Unavailable(
+                    "halted",
+                    phrase("this node has stopped: {stop_reason}", stop_reason=self.stop_reason or self.halt_reason),
+                )
+            )
         elif self._parts.apply_loop.needs_snapshot:
             callback(
                 Unavailable(
                     "database-behind",
-                    "the change was not made, since this node is still copying the cluster's data: "
-                    f"{self.snapshot_wait_reason}",
+                    phrase(
+                        "the change was not made, since this node is still copying the cluster's data: "
+                        "{snapshot_wait_reason}",
+                        snapshot_wait_reason=self.snapshot_wait_reason,
+                    ),
                     retry_after_s=5,
                 )
             )
@@ -110,7 +119,9 @@ class RawNode:
     def read_index(self, callback: ReadCallback) -> None:
         """Call `callback` once a local read sees every write that was acknowledged before this call."""
         if self.stop_reason:
-            callback(Unavailable("halted", f"this node has stopped: {self.stop_reason}"))
+            callback(
+                Unavailable("halted", phrase("this node has stopped: {stop_reason}", stop_reason=self.stop_reason))
+            )
         else:
             self._parts.read_requests.add(callback, self._parts.clock.monotonic_ms() + READ_TIMEOUT_MS)
 
@@ -246,7 +257,7 @@ class RawNode:
         for peer in sorted(parts.peers.connected):
             parts.network.disconnect(peer, "this node has stopped")
         parts.network.set_members(ConfState(()), frozenset())
-        problem = Unavailable("halted", f"this node has stopped: {reason}")
+        problem = Unavailable("halted", phrase("this node has stopped: {reason}", reason=reason))
         parts.proposals.fail_all(problem, reason)
         parts.read_requests.fail_all(problem)
 

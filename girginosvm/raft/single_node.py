@@ -22,6 +22,7 @@ from girginosvm.core.errors import HostError, OutcomeUnknown, Problem, Unavailab
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import ApplyHalted, ApplyResult, ConfChange, Entry
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.apply.apply_loop import Retention
 from girginosvm.raft.apply.state_machine import StateMachine
 from girginosvm.raft.consensus.core import Timeouts
@@ -107,12 +108,14 @@ class SingleNode:
             if journal.hard_state.term:  # the disk is full: reads are possible, and the last term is this node's own
                 self._logger.warning("journal.no-new-term", fault=str(error))
                 return
-            raise HostError("journal-faulty", f"cannot write the Raft log: {error}") from error
+            raise HostError("journal-faulty", phrase("cannot write the Raft log: {reason}", reason=error)) from error
         try:
             journal.flush()
             failpoint("vote.set:after")
         except OSError as error:
-            raise HostError("journal-faulty", f"cannot write the Raft log to disk: {error}") from error
+            raise HostError(
+                "journal-faulty", phrase("cannot write the Raft log to disk: {reason}", reason=error)
+            ) from error
 
     async def start(self) -> None:
         """Start to process proposals."""
@@ -124,7 +127,7 @@ class SingleNode:
         self._wake.set()
         if self._task is not None:
             await self._task
-        self._fail_pending(Unavailable("stopping", "this node is stopping", retry_after_s=1))
+        self._fail_pending(Unavailable("stopping", phrase("this node is stopping"), retry_after_s=1))
         self._thread.shutdown(wait=True)
         self._journal.close()
         self._subscribers.close()
@@ -140,7 +143,7 @@ class SingleNode:
         """Like `propose`, without waiting: `callback` gets the result or a problem. May also raise the problem."""
         check_command_size(command)
         if self._is_stopping:
-            raise Unavailable("stopping", "this node is stopping", retry_after_s=1)
+            raise Unavailable("stopping", phrase("this node is stopping"), retry_after_s=1)
         self._check_not_halted()
         if self._is_stalled:
             raise self._stall_error()
@@ -151,12 +154,19 @@ class SingleNode:
 
     def _check_not_halted(self) -> None:
         if self.halt_reason:
-            raise Unavailable("halted", f"this node has stopped applying changes: {self.halt_reason}")
+            raise Unavailable(
+                "halted", phrase("this node has stopped applying changes: {halt_reason}", halt_reason=self.halt_reason)
+            )
 
     async def propose_conf_change(self, change: ConfChange) -> None:
         """Raise `cluster-closed`: this node must be restarted as a `ClusterNode` before it can have other members."""
         raise Unavailable(
-            "cluster-closed", f"cannot {change.kind} {change.member} yet: this node is not open for other nodes"
+            "cluster-closed",
+            phrase(
+                "cannot {kind} {member} yet: this node is not open for other nodes",
+                kind=change.kind,
+                member=change.member,
+            ),
         )
 
     def transfer_leadership(self, peer: str) -> None:
@@ -299,13 +309,20 @@ class SingleNode:
         code = "journal-full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else "journal-faulty"
         self._logger.error("journal.refused", code=code, fault=str(error))
         self._disk_error = f"cannot write the Raft log: {error.strerror}"
-        _fail_callers(batch, Unavailable(code, f"the change was not made: {self._disk_error}"))
+        _fail_callers(
+            batch, Unavailable(code, phrase("the change was not made: {disk_error}", disk_error=self._disk_error))
+        )
 
     def _halt(self, batch: Iterable[Proposal], reason: str) -> None:
         self.halt_reason = reason
         self._logger.error("raft.halted", reason=reason)
-        _fail_callers(batch, OutcomeUnknown("halted", f"this node stopped before the result was known: {reason}"))
-        self._fail_pending(Unavailable("halted", f"this node has stopped applying changes: {reason}"))
+        _fail_callers(
+            batch,
+            OutcomeUnknown("halted", phrase("this node stopped before the result was known: {reason}", reason=reason)),
+        )
+        self._fail_pending(
+            Unavailable("halted", phrase("this node has stopped applying changes: {reason}", reason=reason))
+        )
 
     def _fail_pending(self, problem: Unavailable) -> None:
         pending, self._pending = self._pending, deque()

@@ -29,6 +29,7 @@ from girginosvm.core.holdings import Holding
 from girginosvm.core.log_entries import ApplyHalted, Entry, NodeRemoved, UpgradeRequired
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state import feature_level, idempotency
 from girginosvm.state.event_chain import ChainHead, append_events
 from girginosvm.state.fingerprint import rows_digest
@@ -101,7 +102,7 @@ class EntryExecutor:
         outcome = idempotency.recorded_result(self._db, request_id)
         if outcome is not None:
             return outcome
-        detail = "this log entry was applied before, and its result is no longer stored"
+        detail = phrase("this log entry was applied before, and its result is no longer stored")
         return codec.encode(Outcome(applied_index, problem=Conflict("outcome-forgotten", detail).body()))
 
     def _run_transaction(
@@ -156,7 +157,7 @@ class EntryExecutor:
                 envelope, unknown = codec.decode_envelope(data), unknown_fields(data, Envelope)
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             # RecursionError: a deeply nested body is invalid input and no problem of this node.
-            problem = Invalid("envelope-invalid", f"invalid command: {error}").body()
+            problem = Invalid("envelope-invalid", phrase("invalid command: {reason}", reason=error)).body()
             return codec.encode(Outcome(entry.index, problem=problem)), head
         if unknown:  # it may be a condition under which newer releases do not execute the command
             raise UpgradeRequired(f"this release does not support the field {unknown} of a request: upgrade this node")
@@ -191,7 +192,8 @@ class EntryExecutor:
         for expected in envelope.expected_rows:
             if rows_digest(self._db, expected.table, expected.column, expected.value) != expected.digest:
                 raise PreconditionFailed(
-                    "etag-mismatch", "the object was changed in the meantime; nothing was changed by this request"
+                    "etag-mismatch",
+                    phrase("the object was changed in the meantime; nothing was changed by this request"),
                 )
         self._authorizer.in_command = True
         try:
@@ -248,7 +250,9 @@ class EntryExecutor:
             except (msgspec.MsgspecError, TypeError, ValueError) as encoding_error:
                 error = encoding_error
         self._log.error("apply.internal-error", command=envelope.name, index=entry.index, error=repr(error))
-        problem = InternalError("internal-error", f"internal error, reference {entry.index}; nothing was changed")
+        problem = InternalError(
+            "internal-error", phrase("internal error, reference {index}; nothing was changed", index=entry.index)
+        )
         return codec.encode(Outcome(entry.index, problem=problem.stored_body(self._level)))
 
     def _log_rejection(self, envelope: Envelope, entry: Entry, head: ChainHead, problem: Problem) -> ChainHead:

@@ -12,6 +12,7 @@ import apsw
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Conflict
 from girginosvm.core.log_entries import UpgradeRequired
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.sqlite import fetch_all
 
 
@@ -26,8 +27,12 @@ def check_supported(db: apsw.Connection, supported: int) -> None:
     if active > supported:
         raise Conflict(
             "level-newer",
-            f"the database has feature level {active}, but this release supports only {supported}",
-            hint="install the newer release again",
+            phrase(
+                "the database has feature level {active}, but this release supports only {supported}",
+                active=active,
+                supported=supported,
+            ),
+            hint=phrase("install the newer release again"),
         )
 
 
@@ -39,8 +44,14 @@ def check_required_level(envelope: Envelope, active: int) -> None:
     if envelope.feature_level > active:
         raise Conflict(
             "level-low",
-            f"{envelope.name} version {envelope.version} requires feature level {envelope.feature_level}, "
-            f"but the cluster has level {active}",
+            phrase(
+                "{command} version {version} requires feature level {feature_level}, but the cluster has level "
+                "{active}",
+                command=envelope.name,
+                version=envelope.version,
+                feature_level=envelope.feature_level,
+                active=active,
+            ),
         )
 
 

@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
 
 # Four characters are enough, except for deletions: a script that deletes the VM `1234` again must not find another one
@@ -33,10 +34,15 @@ def find_by_id_prefix(reader: Reader, resource: str, objects_sql: str, text: str
     rows = reader.all(sql, (prefix, f"{prefix}g"))
     if len(rows) > 1:
         names = ", ".join(f"{row['id']} ({row['name']})" if row["name"] else row["id"] for row in rows[:_MAX_LISTED])
-        more = " and more" if len(rows) > _MAX_LISTED else ""
+        listed = phrase("{names} and more", names=names) if len(rows) > _MAX_LISTED else names
         raise Conflict(
             "id-ambiguous",
-            f"several objects ({resource}) have IDs that begin with {prefix}: {names}{more}",
-            hint="use more characters of the ID, or the name",
+            phrase(
+                "several objects ({resource}) have IDs that begin with {prefix}: {listed}",
+                resource=resource,
+                prefix=prefix,
+                listed=listed,
+            ),
+            hint=phrase("use more characters of the ID, or the name"),
         )
     return str(rows[0]["id"]) if rows else None

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core import codec, ids
 from girginosvm.core.codec import Envelope, Outcome
 from girginosvm.core.errors import Invalid, PreconditionFailed, Problem
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.sqlite import fetch_all
 
 RESULT_RETENTION_MS: Final = 24 * 3600 * 1000
@@ -28,7 +29,7 @@ def find_result(db: apsw.Connection, envelope: Envelope, index: int) -> Outcome 
         return None
     row = rows[0]
     if row["actor"] != envelope.actor.id or row["digest"] != envelope.request_digest:
-        detail = "this Idempotency-Key was used for a different request; use a new key"
+        detail = phrase("this Idempotency-Key was used for a different request; use a new key")
         return Outcome(index, problem=Invalid("idempotency-mismatch", detail).body())
     return msgspec.structs.replace(codec.decode_outcome(row["outcome"]), replayed=True)
 
@@ -41,10 +42,11 @@ def check_request_id(request_id: str, at_ms: int) -> Problem | None:
         return Invalid("request-id-invalid", str(error))
     if not ids.is_uuid(request_id):  # the same id in another spelling would be executed again
         return Invalid(
-            "request-id-invalid", f"invalid request ID {request_id}: expected a UUID in lowercase with hyphens"
+            "request-id-invalid",
+            phrase("invalid request ID {request_id}: expected a UUID in lowercase with hyphens", request_id=request_id),
         )
     if created_ms < at_ms - RESULT_RETENTION_MS:
-        detail = "the request is older than 24 hours and was not executed; check this node's clock"
+        detail = phrase("the request is older than 24 hours and was not executed; check this node's clock")
         return PreconditionFailed("stale-request", detail)
     return None
 

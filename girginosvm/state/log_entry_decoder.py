@@ -14,6 +14,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Invalid
 from girginosvm.core.log_entries import UpgradeRequired
+from girginosvm.core.texts.phrases import phrase
 
 
 class CommandDecoder:
@@ -32,7 +33,10 @@ class CommandDecoder:
                 f"this release does not support {envelope.name} version {envelope.version}: upgrade this node"
             )
         if envelope.version < 1:
-            raise Invalid("body-invalid", f"{envelope.name}: invalid version {envelope.version}")
+            raise Invalid(
+                "body-invalid",
+                phrase("{command}: invalid version {version}", command=envelope.name, version=envelope.version),
+            )
         try:
             return self._decoders[envelope.name].decode(envelope.body)
         except (msgspec.MsgspecError, UnicodeError) as error:
@@ -41,7 +45,7 @@ class CommandDecoder:
                 raise UpgradeRequired(
                     f"this release does not support the field {unknown} of {envelope.name}: upgrade this node"
                 ) from error
-            raise Invalid("body-invalid", f"{envelope.name}: {error}") from error
+            raise Invalid("body-invalid", phrase("{command}: {reason}", command=envelope.name, reason=error)) from error
 
 
 def unknown_fields(body: bytes | msgspec.Raw, kind: type[msgspec.Struct], *, without: tuple[str, ...] = ()) -> str:

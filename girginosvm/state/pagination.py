@@ -16,7 +16,9 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import R, to_record
 from girginosvm.state.sqlite import IN_ORDER, Row
@@ -36,8 +38,8 @@ _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>
 _SPACES_AND_QUOTES: Final = " \t\r\n\u00a0\"'“”‘’"
 
 
-def _list_error(pointer: str, detail: str) -> Invalid:
-    return Invalid("list-invalid", detail, errors=(FieldError(pointer, detail),))
+def _list_error(pointer: str, detail: Message | str) -> Invalid:
+    return Invalid("list-invalid", detail, errors=(field_error(pointer, detail),))
 
 
 def fetch_page(
@@ -62,7 +64,13 @@ def fetch_page(
     Invalid ``list-invalid`` names the wrong parameter.
     """
     if len(request.filter) > MAX_FILTER_CHARACTERS or not _is_text(request.filter):
-        raise _list_error("/filter", f"the filter must be text of at most {MAX_FILTER_CHARACTERS} characters")
+        raise _list_error(
+            "/filter",
+            phrase(
+                "the filter must be text of at most {max_filter_characters} characters",
+                max_filter_characters=MAX_FILTER_CHARACTERS,
+            ),
+        )
 
     def has_numbers(column: str) -> bool:
         query = f"SELECT 1 FROM ({sql}) WHERE typeof({column}) IN ('integer', 'real') LIMIT 1"
@@ -107,7 +115,12 @@ def load_page(
 
 def _sort_column(field: str, columns: dict[str, str], indexed_fields: frozenset[str]) -> str:
     if field and field not in columns:
-        raise _list_error("/sort", f"unknown field {field!r}; available: {', '.join(sorted(columns))}")
+        raise _list_error(
+            "/sort",
+            phrase(
+                "unknown field {field}; available: {columns}", field=repr(field), columns=", ".join(sorted(columns))
+            ),
+        )
     if field in ("", "created_at"):  # the order of creation is the order of the log
         return "created_index"
     # An index can only be used for the column itself. Other columns may be NULL.
@@ -127,14 +140,23 @@ def _conditions(
     for condition in filter(None, text.split(",")):
         match = _CONDITION.fullmatch(condition)
         if match is None:
-            detail = f"invalid condition {condition!r}; use field=value, field~part or field>=number"
+            detail = phrase(
+                "invalid condition {condition}; use field=value, field~part or field>=number", condition=repr(condition)
+            )
             raise _list_error("/filter", detail)
         field, operator, value = match[1].lower(), match[2], match[3].strip(_SPACES_AND_QUOTES)
         if (second := _SECOND_CONDITION.search(value)) and second[1].lower() in columns:
-            raise _list_error("/filter", f"separate conditions with commas, not as in {condition!r}")
+            raise _list_error(
+                "/filter", phrase("separate conditions with commas, not as in {condition}", condition=repr(condition))
+            )
         value = value.lower() if field in _LOWER_CASE_FIELDS else value
         if field not in columns:
-            raise _list_error("/filter", f"unknown field {field!r}; available: {', '.join(sorted(columns))}")
+            raise _list_error(
+                "/filter",
+                phrase(
+                    "unknown field {field}; available: {columns}", field=repr(field), columns=", ".join(sorted(columns))
+                ),
+            )
         column = columns[field]
         stored_value = _parse_time_ms(field, value) if column.endswith("_ms") else value
         if operator == "~":
@@ -165,7 +187,12 @@ def _conditions(
 def _parse_number(field: str, value: int | str) -> int | float:
     if isinstance(value, str) and not _NUMBER.fullmatch(value):
         raise _list_error(
-            "/filter", f"{field} is a number; compare it with a number such as 4 or 2.5, not with {value!r}"
+            "/filter",
+            phrase(
+                "{field} is a number; compare it with a number such as 4 or 2.5, not with {value}",
+                field=field,
+                value=repr(value),
+            ),
         )
     return float(value) if "." in str(value) else int(value)
 
@@ -177,7 +204,11 @@ def _parse_time_ms(field: str, value: str) -> int | str:
     try:
         time = datetime.fromisoformat(value)
     except ValueError as error:
-        detail = f"{field} is a time; compare it with a time such as 2026-01-31T12:00:00Z, not with {value!r}"
+        detail = phrase(
+            "{field} is a time; compare it with a time such as 2026-01-31T12:00:00Z, not with {value}",
+            field=field,
+            value=repr(value),
+        )
         raise _list_error("/filter", detail) from error
     return round((time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp() * 1000)
 
@@ -202,7 +233,7 @@ def _decode_cursor(cursor: str, request: ListQuery) -> tuple[Any, str]:
         data = base64.b64decode(cursor + "=" * (-len(cursor) % 4), altchars=b"-_", validate=True)
         key, row_id, digest = msgspec.json.decode(data, type=tuple[_Integer | str, str, str])
     except (binascii.Error, msgspec.MsgspecError, ValueError) as error:
-        raise _list_error("/cursor", "invalid cursor; use the `next` of the previous page") from error
+        raise _list_error("/cursor", phrase("invalid cursor; use the `next` of the previous page")) from error
     if digest != _query_digest(request):
-        raise _list_error("/cursor", "this cursor belongs to a list with another filter or sort order")
+        raise _list_error("/cursor", phrase("this cursor belongs to a list with another filter or sort order"))
     return key, row_id

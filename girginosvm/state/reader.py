@@ -19,6 +19,7 @@ import apsw
 from girginosvm.core.access import Role
 from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_position, verify_from, verify_tail
 from girginosvm.state.fingerprint import rows_digest
 from girginosvm.state.later_tables import NO_LATER_TABLES, LaterTables
@@ -171,7 +172,11 @@ class ReaderPool:
         """
         loop = asyncio.get_running_loop()
         deadline = time.monotonic() + deadline_s
-        too_slow = Unavailable("read-slow", f"reading the database took longer than {deadline_s:g} s", retry_after_s=1)
+        too_slow = Unavailable(
+            "read-slow",
+            phrase("reading the database took longer than {deadline_s} s", deadline_s=f"{deadline_s:g}"),
+            retry_after_s=1,
+        )
         try:
             async with asyncio.timeout(deadline_s):
                 return await loop.run_in_executor(self._threads, self._run_in_thread, fetch, deadline)

@@ -36,7 +36,7 @@ def texts() -> Iterator[tuple[str, str]]:
         ROOT / "CHANGELOG.md",
     ):
         yield path.name, path.read_text(encoding="utf-8")
-    for name in ("en", "tr", "tr_messages", "tr_problems"):
+    for name in ("en", "tr", "tr_errors", "tr_messages", "tr_problems"):
         yield from ((f"{name}.js {key}", text) for key, text in catalogue(name).items())
     for source in (messages.MESSAGES, diagnostics.MESSAGES, diagnostics.ADVICE, PLACEMENT_MESSAGES):
         yield from source.items()
@@ -63,6 +63,6 @@ def test_users_read_one_word_for_each_concept() -> None:
     assert found == []
 
 
-@pytest.mark.parametrize("name", ["tr", "tr_messages", "tr_problems"])
+@pytest.mark.parametrize("name", ["tr", "tr_errors", "tr_messages", "tr_problems"])
 def test_turkish_texts_have_no_known_wrong_words(name: str) -> None:
     assert {key: text for key, text in catalogue(name).items() if WRONG_TURKISH.search(text)} == {}

@@ -1,6 +1,6 @@
 // The result of one action for each of several VMs.
 import { get } from "../http.js";
-import { errorText, number, t } from "../i18n.js";
+import { errorText, loadErrorTexts, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, watch, watchStream } from "../store.js";
 import { h, shape } from "./dom.js";
@@ -14,8 +14,8 @@ const RELOAD_PAUSE_MS = 300;
 const vmLink = ({ id, name }) =>
   rowsOf("vms").has(id) ? h("a", { class: "link", href: to("machines", id) }, name) : h("span", {}, name);
 
-function resultText({ vm, name, node, state, problem }) {
-  if (problem) return errorText(problem);
+function resultText({ vm, name, node, state, problem, refusal }) {
+  if (problem) return errorText({ ...problem, detail_said: refusal?.detail_said });
   return state === "running" && isWaiting(rowsOf("vms").get(vm) ?? {}) ? t("said.waits", { name, node }) : undefined;
 }
 
@@ -64,6 +64,7 @@ export function resultList(label) {
       timer = 0;
       const request = (lastRequest += 1);
       const answer = await get(`/v1/operations/${encodeURIComponent(batch)}/results`).catch((problem) => problem);
+      if (answer.items?.some((result) => result.refusal)) await loadErrorTexts();
       if (request !== lastRequest) return;
       if (answer instanceof Error) return error.show(answer);
       error.clear();

@@ -1,5 +1,5 @@
 // The WebSocket of a console. Binary messages are its bytes; a text message is the problem that ends it.
-import { Problem, send } from "../http.js";
+import { send, translatedProblem } from "../http.js";
 
 /** Get a ticket and use it. `onEnd(problem)` is called when the socket has closed, with null if no reason was given. */
 export async function openSocket(vm, kind, onEnd) {
@@ -11,8 +11,8 @@ export async function openSocket(vm, kind, onEnd) {
     if (typeof event.data !== "string") return;
     event.stopImmediatePropagation();
     const body = JSON.parse(event.data);
-    problem = new Problem(body.status, body);
+    problem = translatedProblem(body.status, body);
   });
-  socket.addEventListener("close", () => onEnd(problem));
+  socket.addEventListener("close", async () => onEnd(await problem));
   return socket;
 }

@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.texts.phrases import phrase
 
 # A QEMU counts as hung when it has left a request unanswered for this time.
 HUNG_AFTER_S: Final = 15
@@ -21,7 +22,7 @@ def is_hung(domain: ObservedDomain | None) -> bool:
 
 def not_responding(name: str) -> HostError:
     """Return the error for a VM whose QEMU does not answer."""
-    return HostError("vm-not-responding", f"the QEMU process of VM {name} does not respond")
+    return HostError("vm-not-responding", phrase("the QEMU process of VM {name} does not respond", name=name))
 
 
 def find_settled(domains: Iterable[ObservedDomain], vm: str) -> ObservedDomain | None:
@@ -32,5 +33,8 @@ def find_settled(domains: Iterable[ObservedDomain], vm: str) -> ObservedDomain |
     if domain is not None and is_hung(domain):
         raise not_responding(domain.name)
     if domain is not None and domain.power is PowerState.UNKNOWN:
-        raise HostError("libvirt-timeout", f"libvirt does not describe {domain.name}: {domain.reason}")
+        raise HostError(
+            "libvirt-timeout",
+            phrase("libvirt does not describe {domain}: {reason}", domain=domain.name, reason=domain.reason),
+        )
     return domain

@@ -8,14 +8,16 @@ from collections.abc import Iterable
 from typing import Final
 
 from girginosvm.core.host.network_types import BridgeSpec, HostNetworkUsage, ObservedBridge
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 # No host can have these addresses (RFC 6890).
 _RESERVED: Final = {
-    ipaddress.IPv4Network("0.0.0.0/8"): "the local host",
-    ipaddress.IPv4Network("127.0.0.0/8"): "loopback",
-    ipaddress.IPv4Network("169.254.0.0/16"): "link-local addresses",
-    ipaddress.IPv4Network("224.0.0.0/4"): "multicast",
-    ipaddress.IPv4Network("240.0.0.0/4"): "future use",
+    ipaddress.IPv4Network("0.0.0.0/8"): phrase("the local host"),
+    ipaddress.IPv4Network("127.0.0.0/8"): phrase("loopback"),
+    ipaddress.IPv4Network("169.254.0.0/16"): phrase("link-local addresses"),
+    ipaddress.IPv4Network("224.0.0.0/4"): phrase("multicast"),
+    ipaddress.IPv4Network("240.0.0.0/4"): phrase("future use"),
 }
 # Candidates for the first network of a cluster: the first one that the host does not use is taken.
 FIRST_NETWORKS: Final = (
@@ -42,17 +44,24 @@ def parse_network(text: str) -> ipaddress.IPv4Network:
     """Parse ``192.0.2.0/24``, also with a netmask. Raises ValueError with the reason."""
     interface = ipaddress.IPv4Interface(text)
     if "/" not in text:
-        raise ValueError(f"the prefix length is missing; write for example {text}/24")
+        raise ValueError(phrase("the prefix length is missing; write for example {value}/24", value=text))
     if interface.ip != interface.network.network_address:
-        raise ValueError(f"{text} is the address of a host; its network is {interface.network}")
+        raise ValueError(
+            phrase("{value} is the address of a host; its network is {network}", value=text, network=interface.network)
+        )
     return interface.network
 
 
-def reserved_reason(network: ipaddress.IPv4Network) -> str:
+def reserved_reason(network: ipaddress.IPv4Network) -> Message | str:
     """Return why no VM can have addresses in this network, or an empty string."""
     for reserved, use in _RESERVED.items():
         if network.overlaps(reserved):
-            return f"VMs cannot use {network}: {reserved} is reserved for {use}"
+            return phrase(
+                "VMs cannot use {network}: {reserved} is reserved for {use}",
+                network=network,
+                reserved=reserved,
+                use=use,
+            )
     return ""
 
 
@@ -103,7 +112,7 @@ def eui64_address(prefix: str, mac: str) -> ipaddress.IPv6Address:
 def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
     """Parse an IP address. Raises ValueError, also for a zone (``%eth0``), in which Python accepts any text."""
     if "%" in text:
-        raise ValueError(f"{text!r} has a zone")
+        raise ValueError(phrase("{value} has a zone", value=repr(text)))
     return ipaddress.ip_address(text.strip())
 
 
@@ -113,9 +122,16 @@ def parse_prefix(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
         parse_address(text.partition("/")[0])
         interface = ipaddress.ip_interface(text.strip())
     except ValueError:
-        raise ValueError(f"{text[:60]!r} is not an IP address or network") from None
+        raise ValueError(phrase("{value} is not an IP address or network", value=repr(text[:60]))) from None
     if interface.ip != interface.network.network_address:
-        raise ValueError(f"{text} is the address of a host; write {interface.ip} or {interface.network}")
+        raise ValueError(
+            phrase(
+                "{value} is the address of a host; write {ip} or {network}",
+                value=text,
+                ip=interface.ip,
+                network=interface.network,
+            )
+        )
     return interface.network
 
 
@@ -123,5 +139,7 @@ def parse_mac(text: str) -> str:
     """Parse the MAC address of a device, with colons, hyphens or dots, in any case. Raises ValueError."""
     digits = re.sub(r"[:.-]", "", text.strip().lower())
     if not re.fullmatch(r"[0-9a-f][02468ace][0-9a-f]{10}", digits):
-        raise ValueError(f"{text!r} is not the MAC address of a device, such as 52:54:00:12:34:56")
+        raise ValueError(
+            phrase("{value} is not the MAC address of a device, such as 52:54:00:12:34:56", value=repr(text))
+        )
     return bytes.fromhex(digits).hex(":")

@@ -9,6 +9,9 @@ from __future__ import annotations
 import os
 from typing import Final, Literal
 
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+
 PoolKind = Literal["directory", "lvm", "lvm-thin"]
 
 DATA_DIRECTORY: Final = "/var/lib/girginosvm"
@@ -87,16 +90,24 @@ def path_on_host(path: str, root: str) -> str:
     return path if path.startswith(_DEVICES) else os.path.join(root, path.lstrip("/"))
 
 
-def reserved_reason(path: str) -> str:
+def reserved_reason(path: str) -> Message | str:
     """Return why ``path`` cannot be a pool, or an empty string. ``path`` is absolute and has no ``..``."""
     if _is_inside(path, DATA_DIRECTORY) and not _is_inside(path, STORAGE_DIRECTORY):
-        return f"{DATA_DIRECTORY} is reserved for girginosvm; use a directory below {STORAGE_DIRECTORY}"
+        return phrase(
+            "{data_directory} is reserved for girginosvm; use a directory below {storage_directory}",
+            data_directory=DATA_DIRECTORY,
+            storage_directory=STORAGE_DIRECTORY,
+        )
     system = next((directory for directory in _SYSTEM_DIRECTORIES if _is_inside(path, directory)), "")
     if system == "/dev":
-        return "files cannot be stored there; to use LVM, name the volume group instead"
+        return phrase("files cannot be stored there; to use LVM, name the volume group instead")
     if system:
-        return f"{system} is a system directory"
-    return f"{path} is a system directory; use a directory below it" if path in _SHARED_DIRECTORIES else ""
+        return phrase("{system} is a system directory", system=system)
+    return (
+        phrase("{path} is a system directory; use a directory below it", path=path)
+        if path in _SHARED_DIRECTORIES
+        else ""
+    )
 
 
 def _is_inside(path: str, directory: str) -> bool:

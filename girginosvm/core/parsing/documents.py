@@ -8,6 +8,8 @@ from typing import Any, Final
 import msgspec
 import yaml
 
+from girginosvm.core.texts.phrases import phrase
+
 MAX_DEPTH: Final = 8
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 
@@ -23,15 +25,19 @@ def parse_document(text: str) -> Any:
         for event in yaml.parse(text, _LOADER):
             depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
             if depth > MAX_DEPTH or isinstance(event, yaml.AliasEvent):
-                raise ValueError(f"aliases (*name) and more than {MAX_DEPTH} levels are not supported")
+                raise ValueError(
+                    phrase("aliases (*name) and more than {max_depth} levels are not supported", max_depth=MAX_DEPTH)
+                )
         root = yaml.compose(text, _LOADER)
     except yaml.MarkedYAMLError as error:
-        place = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
-        raise ValueError(f"it is neither JSON nor YAML: {place}{error.problem}") from error
+        place = phrase("line {line}: ", line=error.problem_mark.line + 1) if error.problem_mark else ""
+        raise ValueError(
+            phrase("it is neither JSON nor YAML: {place}{problem}", place=place, problem=error.problem)
+        ) from error
     except yaml.YAMLError as error:
-        raise ValueError("it is neither JSON nor YAML: it has control characters") from error
+        raise ValueError(phrase("it is neither JSON nor YAML: it has control characters")) from error
     if root is None:
-        raise ValueError("it is empty")
+        raise ValueError(phrase("it is empty"))
     return _value(root)
 
 
@@ -44,7 +50,9 @@ def _value(node: yaml.Node) -> Any:
     for key, value in node.value:
         name = str(_value(key)).lower().replace("-", "_")
         if name in mapping:
-            raise ValueError(f"line {key.start_mark.line + 1} repeats the key {name[:40]!r}")
+            raise ValueError(
+                phrase("line {line} repeats the key {name}", line=key.start_mark.line + 1, name=repr(name[:40]))
+            )
         mapping[name] = _value(value)
     return mapping
 

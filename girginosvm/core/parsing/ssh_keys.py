@@ -7,7 +7,9 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
 
 MAX_KEYS: Final = 32
 _MAX_CHARS: Final = 3000
@@ -63,10 +65,15 @@ def parse_authorized_keys(texts: Iterable[str]) -> tuple[str, ...]:
         lines = [line.strip() for line in re.split(r"[\r\n]+", text.lstrip("\ufeff"))]
         keys = [_normalize_line(line, index) for line in lines if line and not line.startswith("#")]
         if not keys:
-            raise _invalid_key(index, "contains no SSH key")
+            raise _invalid_key(index, phrase("contains no SSH key"))
         all_keys += keys
     if len(all_keys) > MAX_KEYS:
-        raise _invalid_key(0, f"too many SSH keys: {len(all_keys)}, at most {MAX_KEYS} are allowed")
+        raise _invalid_key(
+            0,
+            phrase(
+                "too many SSH keys: {count}, at most {max_keys} are allowed", count=len(all_keys), max_keys=MAX_KEYS
+            ),
+        )
     return tuple(all_keys)
 
 
@@ -85,20 +92,25 @@ def _normalize_line(line: str, index: int) -> str:
     normalized = " ".join(filter(None, (match["options"], *match["key"].split(), comment)))
     if len(normalized) > _MAX_CHARS:
         raise _invalid_key(
-            index, f"SSH key too long: {len(normalized):,} characters, at most {_MAX_CHARS:,} are allowed"
+            index,
+            phrase(
+                "SSH key too long: {count} characters, at most {max_chars} are allowed",
+                count=f"{len(normalized):,}",
+                max_chars=f"{_MAX_CHARS:,}",
+            ),
         )
     return normalized
 
 
-def _line_error(options: str, key: str, comment: str) -> str:
+def _line_error(options: str, key: str, comment: str) -> Message | str:
     """Return why sshd would ignore a line that looks valid, or an empty string."""
     names = [option.partition("=")[0] for option in _QUOTED.sub("", options).split(",") if option]
     if unknown := next((name for name in names if name.lower() not in _SSHD_OPTIONS), ""):
-        return f"unknown sshd option {unknown[:40]!r} before the SSH key"
+        return phrase("unknown sshd option {unknown} before the SSH key", unknown=repr(unknown[:40]))
     if re.search(_KEY, comment):
-        return "two SSH keys in one line; put each on its own line, or give --ssh-key several times"
+        return phrase("two SSH keys in one line; put each on its own line, or give --ssh-key several times")
     if not _is_complete(*key.split()):
-        return f"incomplete or damaged SSH key ({key[:30]}...); copy the whole line again"
+        return phrase("incomplete or damaged SSH key ({key}...); copy the whole line again", key=key[:30])
     return ""
 
 
@@ -117,15 +129,18 @@ def _is_complete(kind: str, text: str) -> bool:
     return len(fields) > 1 and fields[0] == kind.encode()
 
 
-def _not_a_key_reason(line: str) -> str:
+def _not_a_key_reason(line: str) -> Message | str:
+    wants = message("wants.key")
     if "PRIVATE KEY" in line or line.startswith("PuTTY-User-Key-File"):
-        return "this is a private key; use the public key instead, from the file that ends in .pub"
+        return phrase("this is a private key; use the public key instead, from the file that ends in .pub")
     if line.startswith("---- BEGIN SSH2"):
-        return "this public key has another format; convert it with: ssh-keygen -i -f FILE"
+        return phrase("this public key has another format; convert it with: ssh-keygen -i -f FILE")
     if re.fullmatch(r"[A-Za-z0-9+/=]{30,}", line):  # also a line of a private key looks like this
-        return f"the type before the key is missing; expected {KEY_HELP}"
-    return f"invalid value {line[:40]!r}; expected {KEY_HELP}"
+        return phrase("the type before the key is missing; expected {wants}", wants=wants)
+    return phrase("invalid value {line}; expected {wants}", line=repr(line[:40]), wants=wants)
 
 
-def _invalid_key(index: int, reason: str) -> Invalid:
-    return Invalid("body-invalid", f"ssh_keys: {reason}", errors=(FieldError(f"/ssh_keys/{index}", reason),))
+def _invalid_key(index: int, reason: Message | str) -> Invalid:
+    return Invalid(
+        "body-invalid", phrase("ssh_keys: {reason}", reason=reason), errors=(field_error(f"/ssh_keys/{index}", reason),)
+    )

@@ -14,22 +14,26 @@ from girginosvm.core.texts.messages import Message
 def phrase(template: str, /, **values: object) -> Message:
     """Return the message for a literal template with ``{name}`` placeholders.
 
-    A value that is a message is translated too. Any other is shown as ``str`` gives it, in every language, so it must
-    hold neither English words nor a secret.
+    A value that is a message, or an exception that was raised with one, is translated too. Any other is shown in every
+    language as ``str`` gives it. Values reach the client and the log, so none may be a secret.
     """
-    return Message(
-        template, {name: [value] if isinstance(value, Message) else str(value) for name, value in values.items()}
-    )
+    return Message(template, {name: _to_value(value) for name, value in values.items()})
 
 
 def clauses(parts: Iterable[Message | str]) -> Message:
-    """Join texts with semicolons."""
+    """Join one or more texts with semicolons."""
     *others, joined = parts
     for part in reversed(others):
         joined = phrase("{first}; {rest}", first=part, rest=joined)
     return joined if isinstance(joined, Message) else phrase("{text}", text=joined)
 
 
-def listed(parts: Iterable[Message]) -> Message:
-    """Join messages with commas."""
-    return Message("{text}", {"text": list(parts)})
+def reason_of(error: BaseException) -> Message | str:
+    """Return what an exception says: the message that it was raised with, or else its text."""
+    return error.args[0] if error.args and isinstance(error.args[0], Message) else str(error)
+
+
+def _to_value(value: object) -> str | list[Message]:
+    if isinstance(value, BaseException):
+        value = reason_of(value)
+    return [value] if isinstance(value, Message) else str(value)

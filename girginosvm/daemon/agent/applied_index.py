@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.texts.phrases import phrase
 
 
 class AppliedIndex:
@@ -26,7 +27,12 @@ class AppliedIndex:
             async with asyncio.timeout(wait_s), self._advanced:
                 await self._advanced.wait_for(lambda: self.index >= index)
         except TimeoutError as error:
-            detail = f"this node has applied log entry {self.index}; entry {index} did not arrive within {wait_s:g} s"
+            detail = phrase(
+                "this node has applied log entry {index}; entry {other_index} did not arrive within {wait_s} s",
+                index=self.index,
+                other_index=index,
+                wait_s=f"{wait_s:g}",
+            )
             raise Unavailable("index-not-reached", detail, retry_after_s=1) from error
 
     async def wait_past(self, index: int) -> None:

@@ -18,6 +18,7 @@ from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem, SafetyCheckFailed, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.cluster import identity, state_swap
 from girginosvm.daemon.cluster.node_import import previous_archive
 from girginosvm.features.membership import requests, responses
@@ -70,13 +71,17 @@ class InitialSync:
 
     def _not_ready(self, status: Status) -> Problem:
         peers = [member for member in status.members if member != status.member]
-        reached = f"{len(set(peers) & set(status.connected))} of {len(peers)} other nodes are reachable"
-        detail = (
-            status.snapshot_wait_reason or f"this node is copying the cluster's data and cannot answer yet; {reached}"
+        reached = phrase(
+            "{count} of {total} other nodes are reachable",
+            count=len(set(peers) & set(status.connected)),
+            total=len(peers),
         )
-        hint = "if it takes long, check on another node that this one is a member: girginosvm membership status"
+        detail = status.snapshot_wait_reason or phrase(
+            "this node is copying the cluster's data and cannot answer yet; {reached}", reached=reached
+        )
+        hint = phrase("if it takes long, check on another node that this one is a member: girginosvm membership status")
         if self._previous_archive:
-            hint += "; to undo the join, run here: girginosvm membership leave --confirm"
+            hint = clauses([hint, phrase("to undo the join, run here: girginosvm membership leave --confirm")])
         return Unavailable("state-awaited", detail, hint=hint, retry_after_s=2)
 
     async def roll_back_join(self, request: requests.LeaveCluster) -> Result:
@@ -89,12 +94,14 @@ class InitialSync:
         if not request.confirm:
             raise SafetyCheckFailed(
                 "confirm-missing",
-                "this undoes the join: the node returns to its state from before. The other nodes are not informed",
-                hint="add --confirm; then remove the node from the cluster, on another node",
+                phrase(
+                    "this undoes the join: the node returns to its state from before. The other nodes are not informed"
+                ),
+                hint=phrase("add --confirm; then remove the node from the cluster, on another node"),
             )
         waited_ms, status = self._clock.monotonic_ms() - self._started_ms, await self._client.status()
         if self._rollback is not None:
-            raise Unavailable("leaving", "this node is already leaving the cluster", retry_after_s=5)
+            raise Unavailable("leaving", phrase("this node is already leaving the cluster"), retry_after_s=5)
         if waited_ms < _MIN_WAIT_MS or status.leader in status.connected:
             raise self._not_ready(status)
         cluster = identity.load(self._config.path("raft", "member.json")).cluster

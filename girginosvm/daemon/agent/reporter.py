@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.action import Command, Request
 from girginosvm.core.errors import NoQuorum
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Result
 
 # The counter's share of a report number. If one run sends more reports, the numbers still grow after a restart: each
@@ -57,7 +58,7 @@ class Reporter:
         if "sequence" in command.__struct_fields__:
             if not self._started:
                 raise NoQuorum(
-                    "no-leader", "this node has had no contact with a leader since it started", retry_after_s=1
+                    "no-leader", phrase("this node has had no contact with a leader since it started"), retry_after_s=1
                 )
             self._number += 1
             command = msgspec.structs.replace(command, sequence=self._number)

@@ -13,6 +13,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.ids import member_uri
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager
@@ -310,7 +311,7 @@ class _WitnessHost:
     """The host drivers of a witness, which has no hypervisor. Every use raises Conflict."""
 
     def __getattr__(self, name: str) -> Any:
-        raise Conflict("witness-only", "this node is a witness: it has no VMs, images or disks")
+        raise Conflict("witness-only", phrase("this node is a witness: it has no VMs, images or disks"))
 
     async def close(self) -> None:
         """Nothing is open."""

@@ -15,6 +15,7 @@ from girginosvm.core.action import AgentRequest
 from girginosvm.core.clock import Clock, LogClock, RandomSource
 from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Unauthenticated
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.api import read_only_sessions
 from girginosvm.daemon.api.password_verifier import PasswordVerifier
@@ -113,7 +114,7 @@ class AuthService:
         if isinstance(request, sessions.Login):
             return await self._log_in(request, caller)
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "sign-in required: the request has no token")
+            raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
         match request:
             case sessions.Refresh():
@@ -140,7 +141,7 @@ class AuthService:
             case token_commands.CreateToken():
                 return await self._create_token(request, caller.actor, idempotency_key, reason)
             case _:
-                raise NotFound("stream-unknown", f"no handler for {type(request).__name__}")
+                raise NotFound("stream-unknown", phrase("no handler for {name}", name=type(request).__name__))
 
     async def create_first_admin(self, email: str, store_password: Callable[[str], str] = str) -> str:
         """Create the first administrator and return the one-time password; "" if the cluster has users already.
@@ -177,7 +178,7 @@ class AuthService:
         no_quorum: NoQuorum | None = None
         try:
             if self._is_isolated is not None and await self._is_isolated():  # do not wait for a leader
-                raise NoQuorum("no-leader", "sign-in is not possible: the cluster has no leader")
+                raise NoQuorum("no-leader", phrase("sign-in is not possible: the cluster has no leader"))
             await self._propose(
                 sessions.RecordSignInAttempt(email=email, address=caller.address), _node_actor(caller.address)
             )
@@ -283,7 +284,9 @@ class AuthService:
         for session in active_sessions:
             if session.id == session_id:
                 return await self._close_session(session.token_hash, _node_actor(user.address, user.name))
-        raise NotFound("session-missing", f"session {session_id} does not exist; it may have ended")
+        raise NotFound(
+            "session-missing", phrase("session {session_id} does not exist; it may have ended", session_id=session_id)
+        )
 
     async def _close_session(self, token_hash: str, actor: Actor) -> Result:
         closed = await self._propose(sessions.CloseSession(token_hash=token_hash), actor)
@@ -299,9 +302,9 @@ class AuthService:
         )
         password_matches = await self._password_verifier.verify(account, request.current)
         if account is None or not password_matches:
-            raise Forbidden("password-wrong", "the current password is wrong")
+            raise Forbidden("password-wrong", phrase("the current password is wrong"))
         if request.new == request.current:
-            raise Conflict("password-same", "the new password must differ from the current one")
+            raise Conflict("password-same", phrase("the new password must differ from the current one"))
         passwords.check(request.new, account.email, field="new")
         if await self._query_database(lambda reader: reader.level) < 2:
             set_password = commands.SetPassword(user=account.id, password=request.new, must_change=False)
@@ -339,8 +342,11 @@ class AuthService:
             lambda reader: tokens.token_exists(reader, record.token_hash)
         ):
             raise already_shown(
-                f"token {request.name}",
-                f"girginosvm token revoke {request.name}; then create a token with another name and a new key",
+                phrase("token {name}", name=request.name),
+                phrase(
+                    "girginosvm token revoke {name}; then create a token with another name and a new key",
+                    name=request.name,
+                ),
             )
         expires_at_ms = result.value["expires_at_ms"]
         value = responses.NewToken(
@@ -368,12 +374,12 @@ class AuthService:
 
 def _sign_in_failed() -> Unauthenticated:
     """The same error for every reason, so that it does not reveal which accounts exist."""
-    return Unauthenticated("sign-in-failed", "wrong e-mail address or password")
+    return Unauthenticated("sign-in-failed", phrase("wrong e-mail address or password"))
 
 
 def _require_session(actor: Actor | None) -> Actor:
     if actor is None or actor.kind != "session":
-        raise Forbidden("not-a-session", "this request needs a user's session; API tokens and root have none")
+        raise Forbidden("not-a-session", phrase("this request needs a user's session; API tokens and root have none"))
     return actor
 
 

@@ -17,6 +17,7 @@ from girginosvm.core.action import AgentRequest, Command, Precondition, Query
 from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.ids import member_from_certificate
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.leader_contact import LeaderContact
 from girginosvm.daemon.api import authentication
@@ -75,7 +76,7 @@ def request_handlers(services: Services, context: NodeContext) -> dict[type[Agen
 
     async def show_mirror(request: ListMirrorImages, caller: Caller) -> Result:
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "sign-in required: the request has no token")
+            raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
         mirror, trusted = context.settings.image_mirror, context.settings.allowed_image_sources()
         found = await list_images(mirror, trusted=trusted) if mirror else ()
@@ -186,7 +187,9 @@ class ApiBackend:
         """See ``Backend.authenticate_peer``."""
         member = member_from_certificate(certificate, self._cluster)
         if not member or await self._context.read(lambda reader: membership_of(reader, member)) != "member":
-            raise Forbidden("peer-unknown", "only members of the cluster may send this request, with their certificate")
+            raise Forbidden(
+                "peer-unknown", phrase("only members of the cluster may send this request, with their certificate")
+            )
         return member
 
     async def authorize(self, request: AgentRequest, actor: Actor) -> AgentRequest:
@@ -228,7 +231,7 @@ class ApiBackend:
         """See ``Backend.image_path``."""
         name = await self._context.read(lambda reader: images.local_file(reader, image, self._context.node))
         if not name:
-            raise NotFound("image-missing", f"image {image} is not on this node")
+            raise NotFound("image-missing", phrase("image {image} is not on this node", image=image))
         return self._context.image_path(name)
 
     async def wait_for_operation(self, operation: str, actor: Actor, *, wait_s: float) -> Result | None:
@@ -246,16 +249,18 @@ class ApiBackend:
     async def _create_ticket(self, request: CreateConsoleTicket, caller: Caller) -> Result:
         assert caller.actor is not None
         if caller.is_isolated:  # reads are refused earlier, and changes by the log
-            detail = (
+            detail = phrase(
                 "no contact with a leader for a minute: this node cannot check whether you may still open a console"
             )
-            raise Unavailable("node-cut-off", detail, hint="run the command as root on this node", retry_after_s=10)
+            raise Unavailable(
+                "node-cut-off", detail, hint=phrase("run the command as root on this node"), retry_after_s=10
+            )
         request = await self._executor.authorize_and_resolve(request, caller.actor)
         return Result(value=await self._consoles.create_ticket(request, caller))
 
     async def _run_feature_handler(self, handler: Any, request: AgentRequest, caller: Caller) -> Result:
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "sign-in required: the request has no token")
+            raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         value = await handler(self._context, await self.authorize(request, caller.actor), caller.actor)
         return Result(value=value, index=self._applied_index.index)
 
@@ -268,7 +273,7 @@ class ApiBackend:
             if not (isinstance(problem, NoQuorum) or problem.code == "halted"):
                 raise
             if self._membership.removed:
-                detail = "the request was refused: this node was removed from its cluster"
+                detail = phrase("the request was refused: this node was removed from its cluster")
                 raise Conflict("member-gone", detail, hint=membership.REJOIN_HINT) from problem
             if self._membership.notice:
                 problem.set_hint(self._membership.notice)

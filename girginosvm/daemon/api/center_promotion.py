@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.features.center import service
 from girginosvm.features.context import ReadFn
@@ -30,9 +31,15 @@ async def check_center_opened(query_database: ReadFn, applied_index: AppliedInde
                 if center.reported_problem:
                     raise Conflict(
                         "center-port",
-                        f"node {name} is a center now, but does not serve it: {center.reported_problem}",
-                        hint="stop the program that uses the port, and the center opens within seconds; or repeat the "
-                        "command with another address: --bind",
+                        phrase(
+                            "node {name} is a center now, but does not serve it: {reported_problem}",
+                            name=name,
+                            reported_problem=center.reported_problem,
+                        ),
+                        hint=phrase(
+                            "stop the program that uses the port, and the center opens within seconds; "
+                            "or repeat the command with another address: --bind"
+                        ),
                     )
                 if center.reported_bind or not center.bind:
                     return

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.console.requests import ConsoleTicket, CreateConsoleTicket, RecordConsole
 from girginosvm.features.console.shared_serial import SharedSerial
 from girginosvm.features.context import NodeContext
@@ -45,7 +46,9 @@ class Consoles:
         now_ms = self._context.clock.monotonic_ms()
         self._tickets = {text: ticket for text, ticket in self._tickets.items() if ticket.expires_at_ms > now_ms}
         if len(self._tickets) >= _MAX_TICKETS:
-            raise Unavailable("too-many-listeners", "too many consoles are being opened", retry_after_s=TICKET_VALID_S)
+            raise Unavailable(
+                "too-many-listeners", phrase("too many consoles are being opened"), retry_after_s=TICKET_VALID_S
+            )
         text = secrets.token_urlsafe(32)
         self._tickets[text] = _Ticket(RedeemedTicket(caller, request.vm, request.kind), now_ms + TICKET_VALID_S * 1000)
         return ConsoleTicket(f"/v1/consoles/{text}", TICKET_VALID_S)
@@ -54,8 +57,11 @@ class Consoles:
         """See ``Backend.redeem_ticket``."""
         ticket = self._tickets.pop(text, None)
         if ticket is None or ticket.expires_at_ms <= self._context.clock.monotonic_ms():
-            detail = f"the ticket for the console is unknown, was used already, or is older than {TICKET_VALID_S} s"
-            raise Unauthenticated("ticket-invalid", detail, hint="open the console again")
+            detail = phrase(
+                "the ticket for the console is unknown, was used already, or is older than {ticket_valid_s} s",
+                ticket_valid_s=TICKET_VALID_S,
+            )
+            raise Unauthenticated("ticket-invalid", detail, hint=phrase("open the console again"))
         # The console does not wait for a quorum.
         report = asyncio.create_task(self._record(ticket.grant))
         self._reports.add(report)
@@ -67,7 +73,7 @@ class Consoles:
         node = await self._context.read(lambda reader: node_id_of(reader, vm))
         if node != self._context.node:
             if forwarded:
-                raise Unavailable("vm-elsewhere", f"VM {vm} has moved to another node", retry_after_s=1)
+                raise Unavailable("vm-elsewhere", phrase("VM {vm} has moved to another node", vm=vm), retry_after_s=1)
             return await self._context.peers.open_console(node, vm, kind)
         if kind == "vnc":
             return await self._context.host.consoles.open(vm, kind)
@@ -100,5 +106,5 @@ def _require_guest(reader: Reader, vm: str) -> None:
     """While a VM is to start, its state in the database may be old: without a quorum its node cannot report."""
     row = reader.one("SELECT name, power, state FROM vm LEFT JOIN vm_found ON vm = id WHERE id = ?", (vm,))
     if row and row["power"] == "off" and row["state"] not in ("running", "paused"):
-        detail = f"VM {row['name']} has no console: it is off"
-        raise Conflict("vm-off", detail, hint=f"start it: girginosvm vm start {row['name']}")
+        detail = phrase("VM {name} has no console: it is off", name=row["name"])
+        raise Conflict("vm-off", detail, hint=phrase("start it: girginosvm vm start {name}", name=row["name"]))

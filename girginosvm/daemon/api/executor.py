@@ -16,7 +16,6 @@ from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
 from girginosvm.core.codec import Envelope, ExpectedRows, Outcome
 from girginosvm.core.errors import (
-    FieldError,
     Invalid,
     NoQuorum,
     NotFound,
@@ -24,12 +23,14 @@ from girginosvm.core.errors import (
     PreconditionFailed,
     Problem,
     Unavailable,
+    field_error,
     problem_from_body,
 )
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.ids import normalize_id
 from girginosvm.core.registry import Registry
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
 from girginosvm.http.backend import Result
@@ -227,7 +228,11 @@ class Executor:
         if len(data) > codec.MAX_COMMAND_BYTES:
             raise Invalid(
                 "command-too-large",
-                f"the request has {len(data):,} bytes; at most {codec.MAX_COMMAND_BYTES:,} are allowed",
+                phrase(
+                    "the request has {count} bytes; at most {max_command_bytes} are allowed",
+                    count=f"{len(data):,}",
+                    max_command_bytes=f"{codec.MAX_COMMAND_BYTES:,}",
+                ),
             )
         return data
 
@@ -240,7 +245,9 @@ class Executor:
         try:
             msgspec.msgpack.decode(body, type=kind)
         except msgspec.ValidationError as error:
-            raise Invalid("body-invalid", f"{kind.action.name}: {error}") from error
+            raise Invalid(
+                "body-invalid", phrase("{action}: {reason}", action=kind.action.name, reason=error)
+            ) from error
 
     async def _propose_with_retry(self, data: bytes) -> Result:
         """Propose an encoded command, up to 5 times while its outcome is unknown.
@@ -302,10 +309,12 @@ class Executor:
         if resource_id is None and (objects := self._registry.object_names.get(resource)):
             resource_id = find_by_id_prefix(reader, resource, objects, text, deletes=deletes)
         if resource_id is None:
-            detail = f"{'VM' if resource == 'vm' else resource} {text!r} does not exist"
+            detail = phrase(
+                "{resource} {value} does not exist", resource="VM" if resource == "vm" else resource, value=repr(text)
+            )
             if deletes and is_too_short_to_delete(text):
-                detail += "; to delete by id, give at least 8 characters"
-            raise NotFound(f"{resource}-missing", detail, errors=(FieldError(f"/{name}", detail),))
+                detail = clauses([detail, phrase("to delete by id, give at least 8 characters")])
+            raise NotFound(f"{resource}-missing", detail, errors=(field_error(f"/{name}", detail),))
         return resource_id
 
 
@@ -313,8 +322,12 @@ def _reject_nul(command: Command) -> None:
     """Raise Invalid if a text has a NUL character: SQLite would cut it off there."""
     for name in command.__struct_fields__:
         if _has_nul(getattr(command, name)):
-            detail = "must not contain a NUL character"
-            raise Invalid("body-invalid", f"{name}: {detail}", errors=(FieldError(f"/{name}", detail),))
+            detail = phrase("must not contain a NUL character")
+            raise Invalid(
+                "body-invalid",
+                phrase("{name}: {detail}", name=name, detail=detail),
+                errors=(field_error(f"/{name}", detail),),
+            )
 
 
 def _has_nul(value: object) -> bool:

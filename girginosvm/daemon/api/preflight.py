@@ -15,8 +15,9 @@ import msgspec
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
-from girginosvm.core.errors import Conflict, FieldError, Forbidden, NoQuorum, SafetyCheckFailed
+from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, SafetyCheckFailed, field_error
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center import certificates
 from girginosvm.features.center.acme_commands import LETS_ENCRYPT, OrderCertificate, StoreAcmeAccount
 from girginosvm.features.center.certificate_commands import SetCertificate, StoreCertificate, check_names
@@ -79,7 +80,7 @@ async def order_certificate(command: OrderCertificate, _: Actor, context: NodeCo
     client = await asyncio.to_thread(AcmeClient, directory, key, email)
     terms = await asyncio.to_thread(client.terms_of_service)
     if terms and not command.agree_tos:
-        detail = f"the CA requires that you accept its terms of service: {terms}"
+        detail = phrase("the CA requires that you accept its terms of service: {terms}", terms=terms)
         raise SafetyCheckFailed("acme-terms", detail, hint="--agree-tos")
     await asyncio.to_thread(client.create_account, command.eab_kid, command.eab_hmac_key)
     return StoreAcmeAccount(email=email, directory=directory, key=key)
@@ -97,7 +98,7 @@ async def add_pool(command: AddPool, actor: Actor, context: NodeContext) -> Comm
     if not (context.settings.fake_host or context.settings.witness):
         path = Path(context.host_path(command.path))
         if reason := await asyncio.to_thread(pool_directory.unsuitable_reason, path, Path(context.settings.root)):
-            raise Conflict("pool-unsuitable", reason, errors=(FieldError("/path", reason),))
+            raise Conflict("pool-unsuitable", reason, errors=(field_error("/path", reason),))
     return command
 
 
@@ -145,7 +146,10 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
     if movable := replicas.names_of_vms_to_take_over(reader, member):
         raise SafetyCheckFailed(
             "vm-has-copy",
-            f"the node was not removed: another node has the disks of its VM {movable[0]}, and can run it",
+            phrase(
+                "the node was not removed: another node has the disks of its VM {movable}, and can run it",
+                movable=movable[0],
+            ),
             hint=f"girginosvm drbd promote {movable[0]}",
         )
     vms = nodes.vm_names_on(reader, member)
@@ -153,15 +157,24 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
         if isolated:
             raise NoQuorum(
                 "no-leader",
-                "the node was not removed: the cluster has no leader that could check whether it is switched off",
-                hint="girginosvm quorum shows which voting nodes are unreachable; start them, or repair the network",
+                phrase(
+                    "the node was not removed: the cluster has no leader that could check whether it is switched off"
+                ),
+                hint=phrase(
+                    "girginosvm quorum shows which voting nodes are unreachable; start them, or repair the network"
+                ),
                 retry_after_s=1,
             )
         raise SafetyCheckFailed(
             "node-answers",
-            f"cannot remove node {removal_preview.removed_name(reader, member)[0]}: it is online and has "
-            f"{removal_preview.format_vm_count(vms)}, which would keep running unmanaged",
-            hint="switch the host off for good, wait until girginosvm node list shows it as unreachable, then repeat",
+            phrase(
+                "cannot remove node {name}: it is online and has {vms}, which would keep running unmanaged",
+                name=removal_preview.removed_name(reader, member)[0],
+                vms=removal_preview.format_vm_count(vms),
+            ),
+            hint=phrase(
+                "switch the host off for good, wait until girginosvm node list shows it as unreachable, then repeat"
+            ),
         )
 
 
@@ -177,8 +190,13 @@ async def resolve_image(command: PullImage, actor: Actor, context: NodeContext) 
     if not is_allowed and actor.role is not Role.ADMIN:
         raise Forbidden(
             "source-forbidden",
-            f"{actor.name} (role {actor.role.value}) may not use the source {command.source}: only administrators may "
-            "use sources that are not in the node's settings image_mirror and image_sources",
+            phrase(
+                "{actor} (role {role}) may not use the source {source}: only administrators may use sources that are "
+                "not in the node's settings image_mirror and image_sources",
+                actor=actor.name,
+                role=actor.role.value,
+                source=command.source,
+            ),
         )
     entry = await find_image(
         mirror,

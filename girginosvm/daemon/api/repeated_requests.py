@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Final, Generic, TypeVar
 
 from girginosvm.core.errors import Invalid, OutcomeUnknown
+from girginosvm.core.texts.phrases import phrase
 
 T = TypeVar("T")
 # Less than the command line waits for a response, so that the user sees the reason.
@@ -44,12 +45,14 @@ class RequestDeduplicator(Generic[T]):
         if not task.done():
             raise OutcomeUnknown(
                 "request-in-flight",
-                "the first request with this Idempotency-Key is still running",
-                hint="repeat the request with the same key to get its result",
+                phrase("the first request with this Idempotency-Key is still running"),
+                hint=phrase("repeat the request with the same key to get its result"),
             )
         return task.result(), True
 
 
 def key_reused() -> Invalid:
     """The error for one Idempotency-Key with two different requests."""
-    return Invalid("idempotency-mismatch", "this Idempotency-Key was used for a different request; use a new key")
+    return Invalid(
+        "idempotency-mismatch", phrase("this Idempotency-Key was used for a different request; use a new key")
+    )

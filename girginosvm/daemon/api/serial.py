@@ -11,6 +11,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import NotFound, Unavailable
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.service import node_name
 from girginosvm.features.vm.on_host.serial_log import SerialReader
@@ -29,12 +30,12 @@ async def open_serial_output(
     ``forwarded`` is not forwarded again.
     """
     if not isinstance(request, SerialOutput):
-        raise NotFound("output-unknown", f"no output for {type(request).__name__}")
+        raise NotFound("output-unknown", phrase("no output for {name}", name=type(request).__name__))
     node = await context.read(lambda reader: node_id_of(reader, request.vm))
     if node == context.node:
         return _read_log(context, request)
     if forwarded:
-        raise Unavailable("vm-elsewhere", f"VM {request.vm} has moved to another node", retry_after_s=1)
+        raise Unavailable("vm-elsewhere", phrase("VM {vm} has moved to another node", vm=request.vm), retry_after_s=1)
     query = f"follow={str(request.follow).lower()}&tail={request.tail}"
     forwarded_request = ForwardedRequest(actor=actor, path=f"/v1/vms/{request.vm}/serial?{query}")
     try:
@@ -45,8 +46,8 @@ async def open_serial_output(
         name = await context.read(lambda reader: node_name(reader, node))
         raise Unavailable(
             "node-unreachable",
-            f"cannot read the serial console log: node {name}, which has the VM, is unreachable",
-            hint="check its host and the network between the nodes: girginosvm node list",
+            phrase("cannot read the serial console log: node {name}, which has the VM, is unreachable", name=name),
+            hint=phrase("check its host and the network between the nodes: girginosvm node list"),
             retry_after_s=2,
         ) from error
 

@@ -18,6 +18,7 @@ from girginosvm.core.errors import HostError, Invalid, OutcomeUnknown, Problem
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.parsing.units import GIB, MIB, format_size
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
@@ -52,7 +53,7 @@ class ImageUploads:
         Deletes the file if the image is rejected, but not if the outcome is unknown: the image may be recorded then.
         """
         if not isinstance(request, UploadImage):
-            raise Invalid("upload-unknown", f"no handler for an upload of {type(request).__name__}")
+            raise Invalid("upload-unknown", phrase("no handler for an upload of {name}", name=type(request).__name__))
         image_id = new_request_id(self._context.clock, self._random_source)
         target: Path | None = None
         unrecorded = upload.path.with_name(f"upload-{image_id}.part")
@@ -114,14 +115,20 @@ def prepare_file(directory: Path, size: int | None, *, max_bytes: int) -> tuple[
         raise _disk_full(free_bytes)
     if (size or 0) > min(max_bytes, free_bytes):
         limit = format_size(min(max_bytes, free_bytes))
-        raise Invalid("body-too-large", f"the file has {format_size(size or 0)}; this node accepts at most {limit}")
+        raise Invalid(
+            "body-too-large",
+            phrase("the file has {size}; this node accepts at most {limit}", size=format_size(size or 0), limit=limit),
+        )
 
     return directory / f"upload-{secrets.token_hex(8)}.part", partial(_check_growth, directory, max_bytes)
 
 
 def _check_growth(directory: Path, max_bytes: int, size: int) -> None:
     if size > max_bytes:
-        raise Invalid("body-too-large", f"the file is larger than {format_size(max_bytes)}, the limit of this node")
+        raise Invalid(
+            "body-too-large",
+            phrase("the file is larger than {max_bytes}, the limit of this node", max_bytes=format_size(max_bytes)),
+        )
     if (free_bytes := _free_bytes(directory)) <= 0:
         raise _disk_full(free_bytes)
 
@@ -129,7 +136,12 @@ def _check_growth(directory: Path, max_bytes: int, size: int) -> None:
 def _disk_full(free_bytes: int) -> HostError:
     free = format_size(max(0, free_bytes))
     return HostError(
-        "disk-full", f"not enough disk space for images: {free} left; {_RESERVED_PERCENT}% of the disk are reserved"
+        "disk-full",
+        phrase(
+            "not enough disk space for images: {free} left; {reserved_percent}% of the disk are reserved",
+            free=free,
+            reserved_percent=_RESERVED_PERCENT,
+        ),
     )
 
 
@@ -141,5 +153,5 @@ def _free_bytes(directory: Path) -> int:
 
 def _check_format(name: str) -> Any:
     if name not in ("qcow2", "raw"):
-        raise Invalid("image-format", f"{name} images are not supported; use qcow2 or raw")
+        raise Invalid("image-format", phrase("{name} images are not supported; use qcow2 or raw", name=name))
     return name

@@ -9,6 +9,7 @@ from girginosvm.core.clock import LogClock, RandomSource
 from girginosvm.core.ids import member_uri
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.cluster.identity import NodeAddresses
 from girginosvm.daemon.cluster.join_token import SECRET_BYTES, encode_token, hash_token
@@ -75,9 +76,11 @@ class AdmissionHandler:
         # An own attempt that was interrupted is answered as a repeated request, too: then this token was recorded.
         if outcome.replayed and not await self._query_database(lambda reader: service.token_exists(reader, token_hash)):
             raise already_shown(
-                f"the join token, valid until {expires_at},",
-                "to create another one, use a new key; to revoke this one: girginosvm membership token list, then "
-                "girginosvm membership token revoke ID",
+                phrase("the join token, valid until {expires_at},", expires_at=expires_at),
+                phrase(
+                    "to create another one, use a new key; to revoke this one: "
+                    "girginosvm membership token list, then girginosvm membership token revoke ID"
+                ),
             )
         value = responses.JoinToken(
             id=join_tokens.id_of(token_hash),

@@ -17,6 +17,7 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.parsing.host_port import unreachable_reason
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import durable_files
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.conf_state import ConfState
 from girginosvm.raft.log.journal import Journal
 
@@ -46,7 +47,7 @@ def load(path: Path) -> NodeIdentity:
     try:
         return msgspec.json.decode(path.read_bytes(), type=NodeIdentity)
     except msgspec.MsgspecError as error:
-        raise HostError("identity-broken", f"{path} is damaged: {error}") from error
+        raise HostError("identity-broken", phrase("{path} is damaged: {reason}", path=path, reason=error)) from error
 
 
 def load_or_create(path: Path, clock: Clock, random_source: RandomSource) -> NodeIdentity:
@@ -66,7 +67,7 @@ def load_initial_conf_state(path: Path) -> ConfState | None:
     except FileNotFoundError:
         return None
     except msgspec.MsgspecError as error:
-        raise HostError("identity-broken", f"{path} is damaged: {error}") from error
+        raise HostError("identity-broken", phrase("{path} is damaged: {reason}", path=path, reason=error)) from error
 
 
 def require_journal(directory: Path, *, journal_exists: bool) -> None:
@@ -77,8 +78,11 @@ def require_journal(directory: Path, *, journal_exists: bool) -> None:
     if not journal_exists and (directory / _JOURNAL_MARKER).exists():
         raise HostError(
             "journal-lost",
-            f"the Raft log of this node is missing: {directory / 'journal'} is empty, and the node had one",
-            hint="the node must join the cluster again as a new member: girginosvm explain journal-lost",
+            phrase(
+                "the Raft log of this node is missing: {directory} is empty, and the node had one",
+                directory=directory / "journal",
+            ),
+            hint=phrase("the node must join the cluster again as a new member: girginosvm explain journal-lost"),
         )
 
 
@@ -95,7 +99,7 @@ def mark_journal_created(directory: Path, journal: Journal) -> None:
         durable_files.fsync_path(directory)
         failpoint("journal.begun:after")
     except OSError as error:
-        raise HostError("journal-faulty", f"cannot write the Raft log: {error}") from error
+        raise HostError("journal-faulty", phrase("cannot write the Raft log: {reason}", reason=error)) from error
 
 
 def resolve_addresses(
@@ -108,7 +112,9 @@ def resolve_addresses(
     try:
         address = ipaddress.ip_address(text)
     except ValueError as error:
-        raise Invalid("settings-invalid", f"setting address: {text!r} is not an IP address") from error
+        raise Invalid(
+            "settings-invalid", phrase("setting address: {value} is not an IP address", value=repr(text))
+        ) from error
     host = f"[{address}]" if isinstance(address, ipaddress.IPv6Address) else str(address)
     return NodeAddresses(identity.member, identity.cluster, name, f"{host}:{config.raft_port}", f"{host}:{port}")
 
@@ -124,12 +130,14 @@ def _is_reachable(text: str) -> bool:
 def require_reachable(addresses: NodeAddresses) -> NodeAddresses:
     """Return the same addresses. Raises HostError ``address-missing`` if no other node could reach them."""
     reason = (
-        unreachable_reason(addresses.raft) if addresses.raft else "the host has only loopback and link-local addresses"
+        unreachable_reason(addresses.raft)
+        if addresses.raft
+        else phrase("the host has only loopback and link-local addresses")
     )
     if reason:
         raise HostError(
             "address-missing",
-            f"this node has no address that other nodes can reach: {reason}",
-            hint="in girginosvm.toml, set address to the IP address at which other nodes reach this one",
+            phrase("this node has no address that other nodes can reach: {reason}", reason=reason),
+            hint=phrase("in girginosvm.toml, set address to the IP address at which other nodes reach this one"),
         )
     return addresses

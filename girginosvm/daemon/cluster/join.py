@@ -15,6 +15,7 @@ from girginosvm.core.errors import Conflict, HostError, Invalid, Unauthenticated
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.cluster.identity import NodeAddresses, NodeIdentity
 from girginosvm.daemon.cluster.join_token import ca_fingerprint
@@ -31,7 +32,7 @@ from girginosvm.raft.conf_state import ConfState, Member
 
 _ADMISSION_TIMEOUT_S: Final = 30.0
 _RESTART_DELAY_S: Final = 0.3  # the answer is sent first
-_CONFLICTS_HINT: Final = "nothing was changed; resolve these conflicts, then repeat the command"
+_CONFLICTS_HINT: Final = phrase("nothing was changed; resolve these conflicts, then repeat the command")
 
 
 class JoinHandler:
@@ -79,11 +80,11 @@ class JoinHandler:
         if others and not may_switch_cluster:
             raise Conflict(
                 "not-alone",
-                f"this node is already in a cluster with {', '.join(others)}",
-                hint="leave that cluster first: girginosvm membership leave",
+                phrase("this node is already in a cluster with {others}", others=", ".join(others)),
+                hint=phrase("leave that cluster first: girginosvm membership leave"),
             )
         if self._in_progress:
-            raise Unavailable("joining", "this node is already joining a cluster", retry_after_s=5)
+            raise Unavailable("joining", phrase("this node is already joining a cluster"), retry_after_s=5)
         self._in_progress = True
         try:
             result = await self._run_join(request, addresses, removed=removed, is_alone=not others)
@@ -101,7 +102,10 @@ class JoinHandler:
         token_fingerprint = ca_fingerprint(request.token)
         if not request.center.startswith("https://"):
             raise Invalid(
-                "url-invalid", f"{request.center!r} is not the URL of a node (example: https://192.0.2.10:1997)"
+                "url-invalid",
+                phrase(
+                    "{center} is not the URL of a node (example: https://192.0.2.10:1997)", center=repr(request.center)
+                ),
             )
         state_swap.check_swappable(self._config.path())
         context = client.pinned_context(await _fetch_ca(request.center, token_fingerprint))
@@ -122,14 +126,18 @@ class JoinHandler:
             return Result(value=result, status=200)
         own_fingerprint = tls.fingerprint(self._certificates.ca_file.read_bytes())
         if answer.cluster == addresses.cluster and token_fingerprint == own_fingerprint and not removed:
-            raise Conflict("cluster-same", "this node is already in that cluster")
+            raise Conflict("cluster-same", phrase("this node is already in that cluster"))
         if conflicts:
             raise Conflict("join-conflicts", "; ".join(conflicts), hint=_CONFLICTS_HINT)
         if result.brings and not request.confirm:
             raise Conflict(
                 "join-brings",
-                f"joining needs confirmation: the cluster takes over {result.brings} of this node; its own users, API "
-                f"tokens and event log stay in an archive ({result.archive})",
+                phrase(
+                    "joining needs confirmation: the cluster takes over {brings} of this node; "
+                    "its own users, API tokens and event log stay in an archive ({archive})",
+                    brings=result.brings,
+                    archive=result.archive,
+                ),
                 hint="--confirm",
             )
         await self._complete_join(request.center, admission, context, archive)
@@ -191,9 +199,14 @@ async def _fetch_ca(node_url: str, token_fingerprint: str) -> str:
     if tls.fingerprint(certificate.encode()) != token_fingerprint:
         raise Unauthenticated(
             "cluster-other",
-            f"the join token does not belong to the cluster of {node_url}: its CA certificate is a different one",
-            hint="check the address, and create a new token: a cluster replaces its CA after a node was removed. If "
-            "the error stays, another host may be answering at this address",
+            phrase(
+                "the join token does not belong to the cluster of {node_url}: its CA certificate is a different one",
+                node_url=node_url,
+            ),
+            hint=phrase(
+                "check the address, and create a new token: a cluster replaces its CA after a node was removed. If the "
+                "error stays, another host may be answering at this address"
+            ),
         )
     return certificate
 

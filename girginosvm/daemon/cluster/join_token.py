@@ -7,6 +7,7 @@ import hashlib
 from typing import Final
 
 from girginosvm.core.errors import Invalid
+from girginosvm.core.texts.phrases import phrase
 
 SECRET_BYTES: Final = 16
 _PREFIX: Final = "ops-"
@@ -26,8 +27,8 @@ def ca_fingerprint(token: str) -> str:
     if not token.startswith(_PREFIX) or len(content) != SECRET_BYTES + 32:
         raise Invalid(
             "join-token-unreadable",
-            "this is not a complete join token",
-            hint="copy the whole token that girginosvm membership token create has shown",
+            phrase("this is not a complete join token"),
+            hint=phrase("copy the whole token that girginosvm membership token create has shown"),
         )
     return content[SECRET_BYTES:].hex()
 

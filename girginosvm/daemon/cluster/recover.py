@@ -15,6 +15,7 @@ from girginosvm.core.clock import Clock, LogClock
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, Problem, SafetyCheckFailed, Unauthenticated
 from girginosvm.core.logger import Logger
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.service import REJOIN_HINT, MembershipService
 from girginosvm.features.center.service import CenterRow, list_centers
 from girginosvm.features.cluster.commands import RecoverCluster
@@ -86,13 +87,13 @@ class RecoveryService:
         Only root at the Unix socket may do so, since declaring a host lost needs responsibility for this one.
         """
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "this command needs root on the surviving node")
+            raise Unauthenticated("sign-in-needed", phrase("this command needs root on the surviving node"))
         access.authorize(caller.actor, request.action.permission)
         if caller.actor.kind != "local":
             raise Forbidden(
                 "local-only",
-                "a cluster can only be recovered by root on the surviving node itself",
-                hint="log in to that host and run there: girginosvm cluster recover",
+                phrase("a cluster can only be recovered by root on the surviving node itself"),
+                hint=phrase("log in to that host and run there: girginosvm cluster recover"),
             )
         if request.dry_run or not (request.without or request.proof or request.i_am_sure):
             return Result(value=await self._report(*await self._evaluate(request, caller.actor)), status=200)
@@ -116,7 +117,7 @@ class RecoveryService:
         report = await self._report(facts, lost, verdict)
         if not request.without:
             raise SafetyCheckFailed(
-                "without-missing", "name the nodes that are lost for good: --without NODE", hint=report.command
+                "without-missing", phrase("name the nodes that are lost for good: --without NODE"), hint=report.command
             )
         if isinstance(verdict, recovery.RecoveryRejected):
             raise SafetyCheckFailed(verdict.code, verdict.reason, hint=verdict.hint)
@@ -137,7 +138,7 @@ class RecoveryService:
         if self._membership.removed:
             raise Conflict(
                 "member-gone",
-                "this node was removed from its cluster, so it cannot recover it",
+                phrase("this node was removed from its cluster, so it cannot recover it"),
                 hint=REJOIN_HINT,
             )
         status = await self._client.status()
@@ -284,13 +285,19 @@ def _check_proof(request: RecoverCluster, report: Recovery) -> str:
     sentence, proof = request.i_am_sure.strip(), request.proof.strip()
     if sentence and sentence != report.sentence:
         raise SafetyCheckFailed(
-            "proof-missing", f"--i-am-sure needs exactly this sentence: {report.sentence}", hint=report.command
+            "proof-missing",
+            phrase("--i-am-sure needs exactly this sentence: {sentence}", sentence=report.sentence),
+            hint=report.command,
         )
     if not sentence and len(proof) < MIN_PROOF_LENGTH:
         raise SafetyCheckFailed(
             "proof-missing",
-            f"--proof is missing: say how you know that {', '.join(report.gone)} will never run again (at least "
-            f"{MIN_PROOF_LENGTH} characters; kept in the event log)",
+            phrase(
+                "--proof is missing: say how you know that {gone} will never run again (at least {min_proof_length} "
+                "characters; kept in the event log)",
+                gone=", ".join(report.gone),
+                min_proof_length=MIN_PROOF_LENGTH,
+            ),
             hint=report.command,
         )
     return "; ".join(filter(None, (proof, sentence)))
@@ -322,7 +329,7 @@ def _resolve_members(names_or_ids: tuple[str, ...], facts: RecoveryFacts) -> fro
     ids |= {member: member for member in facts.names.keys() | facts.view.members | facts.view.electable}
     unknown = [name for name in names_or_ids if name not in ids]
     if unknown:
-        raise NotFound("member-missing", f"not a member of the cluster: {', '.join(unknown)}")
+        raise NotFound("member-missing", phrase("not a member of the cluster: {unknown}", unknown=", ".join(unknown)))
     return frozenset(ids[name] for name in names_or_ids)
 
 

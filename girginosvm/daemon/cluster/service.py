@@ -15,6 +15,7 @@ from girginosvm.core.clock import Clock, LogClock, RandomSource
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.cluster.admission import AdmissionHandler
 from girginosvm.daemon.cluster.identity import NodeAddresses, NodeIdentity, require_reachable, resolve_addresses
@@ -52,7 +53,7 @@ REQUESTS: Final = (
     requests.PreviewRemoval,
     requests.PreviewLeave,
 )
-REJOIN_HINT: Final = "to keep its VMs managed, let it join the cluster again: girginosvm explain member-gone"
+REJOIN_HINT: Final = phrase("to keep its VMs managed, let it join the cluster again: girginosvm explain member-gone")
 _NEXT_STEPS: Final = (
     "To keep its VMs managed, let it join again with a new join token: `girginosvm membership join`. To use it on its "
     "own instead, run `girginosvm membership leave --confirm`: its VMs keep running, but you have to adopt them"
@@ -192,7 +193,7 @@ class MembershipService:
             case requests.CheckMembership():
                 return Result(value=await self._query_database(lambda reader: member_state(reader, request.member)))
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "this request needs a token")
+            raise Unauthenticated("sign-in-needed", phrase("this request needs a token"))
         access.authorize(caller.actor, request.action.permission)
         if isinstance(request, requests.LeaveCluster | requests.JoinCluster | requests.PreviewLeave) and (
             self._removed or not await self._is_up_to_date()
@@ -209,9 +210,11 @@ class MembershipService:
                 if not self.witness:
                     raise Conflict(
                         "no-witness",
-                        "this node cannot be a witness: it runs VMs, and the setting witness is off",
-                        hint="to use it as a witness, set witness = true and restart it; or join it as an ordinary "
-                        "node: girginosvm membership join",
+                        phrase("this node cannot be a witness: it runs VMs, and the setting witness is off"),
+                        hint=phrase(
+                            "to use it as a witness, set witness = true and restart it; "
+                            "or join it as an ordinary node: girginosvm membership join"
+                        ),
                     )
                 return await self._join(requests.JoinCluster(center=request.center, token=request.token))
             case requests.PreviewRemoval():
@@ -229,7 +232,7 @@ class MembershipService:
                 )
             case requests.LeaveCluster():
                 if self._join_handler.in_progress:
-                    raise Unavailable("joining", "this node is joining another cluster", retry_after_s=5)
+                    raise Unavailable("joining", phrase("this node is joining another cluster"), retry_after_s=5)
                 return await self._leave_handler.leave(request, caller.actor)
             case _:
                 return Result(value=await self.status())

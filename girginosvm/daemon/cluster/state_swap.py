@@ -22,6 +22,7 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.system.durable_files import fsync_path, write_file
+from girginosvm.core.texts.phrases import phrase
 
 # Swapped in this order. The Raft directory holds the identity, so it is the last one.
 _DIRECTORIES: Final = ("pki", "db", "raft")
@@ -45,15 +46,24 @@ def check_swappable(home: Path) -> None:
         if directory.exists() and directory.lstat().st_dev != device:  # a symbolic link is moved as a link
             raise HostError(
                 "parts-apart",
-                f"{directory} is a separate mount, and a join or leave has to rename it",
-                hint=f"stop girginosvm and girginosvm-raft, and replace the mount by a plain directory in {home}: "
-                "girginosvm explain parts-apart",
+                phrase("{directory} is a separate mount, and a join or leave has to rename it", directory=directory),
+                hint=phrase(
+                    "stop girginosvm and girginosvm-raft, and replace the mount by a plain directory in {home}: "
+                    "girginosvm explain parts-apart",
+                    home=home,
+                ),
             )
     file_system = os.statvfs(home)
     free_bytes = file_system.f_bavail * file_system.f_frsize
     if free_bytes < _MIN_FREE_BYTES:
         raise HostError(
-            "disk-full", f"{home} has {format_size(free_bytes)} free, and {format_size(_MIN_FREE_BYTES)} are needed"
+            "disk-full",
+            phrase(
+                "{home} has {free_bytes} free, and {min_free_bytes} are needed",
+                home=home,
+                free_bytes=format_size(free_bytes),
+                min_free_bytes=format_size(_MIN_FREE_BYTES),
+            ),
         )
 
 
@@ -89,14 +99,17 @@ def _stage(home: Path, write_content: Callable[[Path], None], archive: str) -> N
         with _lock:
             _write_staging_directory(home, write_content, archive)
     except OSError as error:
-        raise disk_error("join-unfinished", f"cannot write {home / 'join'}", error) from error
+        raise disk_error("join-unfinished", phrase("cannot write {home}", home=home / "join"), error) from error
 
 
 def _write_staging_directory(home: Path, write_content: Callable[[Path], None], archive: str) -> None:
     staging = home / "join"
     if (staging / "ready").exists():
         raise HostError(
-            "joining-already", f"a join or leave is already prepared in {staging}; it is completed at the next start"
+            "joining-already",
+            phrase(
+                "a join or leave is already prepared in {staging}; it is completed at the next start", staging=staging
+            ),
         )
     shutil.rmtree(staging, ignore_errors=True)
     for name in _DIRECTORIES:
@@ -138,7 +151,10 @@ def complete_swap(home: Path, log: Logger) -> bool:
         fsync_path(home)
     except (OSError, msgspec.MsgspecError) as error:
         raise HostError(
-            "join-unfinished", f"the join or leave prepared in {staging} cannot be completed: {error}"
+            "join-unfinished",
+            phrase(
+                "the join or leave prepared in {staging} cannot be completed: {reason}", staging=staging, reason=error
+            ),
         ) from error
     log.info("join.finished", archive=str(archive))
     return True

@@ -16,6 +16,7 @@ from girginosvm.core.access import Role
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Problem, Unauthenticated
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.quorum import collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
@@ -73,7 +74,7 @@ class Doctor:
     async def handle(self, request: AgentRequest, caller: Caller) -> Result:
         """Answer `doctor` or `quorum`."""
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "sign-in required: the request has no token")
+            raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
         if isinstance(request, requests.ShowDoctor):
             return Result(value=_hide_tokens(await self.run_checks(), caller.actor.role))

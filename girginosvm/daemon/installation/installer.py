@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Conflict, HostError
 from girginosvm.core.parsing.host_port import parse_host_port, unreachable_host_reason
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.installation.progress import Progress
 from girginosvm.daemon.installation.remote_host import RemoteHost
 from girginosvm.features.membership.responses import TOKEN_LIFETIME_MS, JoinToken
@@ -103,8 +104,11 @@ class Installer:
         if not node:
             raise HostError(
                 "install-not-joined",
-                f"girginosvm is installed on {self._options.address}, but the host has not joined the cluster",
-                hint="on the host, run: girginosvm doctor; then start the installation again",
+                phrase(
+                    "girginosvm is installed on {address}, but the host has not joined the cluster",
+                    address=self._options.address,
+                ),
+                hint=phrase("on the host, run: girginosvm doctor; then start the installation again"),
             )
         return node
 
@@ -119,15 +123,20 @@ class Installer:
                 return
             raise Conflict(
                 "install-member",
-                f"{address} is already node {node} of this cluster",
-                hint="there is nothing to install; to see the nodes: girginosvm membership status",
+                phrase("{address} is already node {node} of this cluster", address=address, node=node),
+                hint=phrase("there is nothing to install; to see the nodes: girginosvm membership status"),
             )
         others = [name for member in membership.get("members", ()) if (name := member.get("name")) != node]
         if others:
             raise Conflict(
                 "install-member",
-                f"{address} is node {node} of another cluster, with {', '.join(map(str, others[:5]))}",
-                hint="let it leave that cluster first; on the host, run: girginosvm membership leave",
+                phrase(
+                    "{address} is node {node} of another cluster, with {others}",
+                    address=address,
+                    node=node,
+                    others=", ".join(map(str, others[:5])),
+                ),
+                hint=phrase("let it leave that cluster first; on the host, run: girginosvm membership leave"),
             )
         host_name = (await self._host.run("uname", "-n")).output.strip().partition(".")[0].lower()
         await self._cluster.check_free(self._options.node_name or host_name)
@@ -139,9 +148,15 @@ class Installer:
         if completed.status != 0:
             raise HostError(
                 "install-no-way-back",
-                f"{self._options.address} cannot connect to this node at {self._cluster.api}",
-                hint="open ports 1995 and 1996 in the firewall of this node. If the address is wrong, set address in "
-                "girginosvm.toml to one that the other nodes can reach",
+                phrase(
+                    "{address} cannot connect to this node at {api}",
+                    address=self._options.address,
+                    api=self._cluster.api,
+                ),
+                hint=phrase(
+                    "open ports 1995 and 1996 in the firewall of this node. If the address is wrong, set address in "
+                    "girginosvm.toml to one that the other nodes can reach"
+                ),
             )
 
     async def _run_script(self, folder: str, token: JoinToken) -> int:
@@ -167,12 +182,17 @@ class Installer:
 
     def _script_problem(self, status: int) -> HostError:
         """The error for an installer that has failed."""
-        end = f"exit code {status}" if status >= 0 else "ended by a signal"
-        reason = failure_reason(self._progress.installation.output) or "it printed no reason"
+        end = phrase("exit code {status}", status=status) if status >= 0 else phrase("ended by a signal")
+        reason = failure_reason(self._progress.installation.output) or phrase("it printed no reason")
         return HostError(
             "install-failed",
-            f"the installer failed on {self._options.address} ({end}): {reason}",
-            hint="correct this on the host, then start the installation again: it continues where it stopped",
+            phrase(
+                "the installer failed on {address} ({end}): {reason}",
+                address=self._options.address,
+                end=end,
+                reason=reason,
+            ),
+            hint=phrase("correct this on the host, then start the installation again: it continues where it stopped"),
         )
 
 

@@ -16,7 +16,9 @@ _MAX_LINES: Final = 200
 
 def describe_error(problem: Problem) -> InstallationError:
     """A problem as a part of an answer."""
-    return InstallationError(problem.family, problem.code, problem.detail, problem.hint)
+    return InstallationError(
+        problem.family, problem.code, problem.detail, problem.hint, problem.detail_message, problem.hint_message
+    )
 
 
 class Progress:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from girginosvm.core.errors import Conflict, HostError
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.installation.ssh import Credentials, Target
 
 if TYPE_CHECKING:
@@ -49,8 +50,8 @@ class RemoteHost:
         if not password:
             raise Conflict(
                 "sudo-denied",
-                f"user {user} on {self._target} needs a password for sudo",
-                hint="give the password as well as the private key, or sign in as root",
+                phrase("user {user} on {target} needs a password for sudo", user=user, target=self._target),
+                hint=phrase("give the password as well as the private key, or sign in as root"),
             )
         with_password = ("sudo", "-k", "-S", "-p", "")
         checked = await self._run((*with_password, "true"), f"{password}\n")
@@ -58,8 +59,13 @@ class RemoteHost:
             reason = (checked.errors.strip().splitlines() or ["no reason given"])[-1][:_MAX_LINE]
             raise Conflict(
                 "sudo-denied",
-                f"user {user} on {self._target} may not use sudo: {self._credentials.hide(reason)}",
-                hint=f"as root on the host, run: usermod -aG wheel {user}; or sign in as root",
+                phrase(
+                    "user {user} on {target} may not use sudo: {reason}",
+                    user=user,
+                    target=self._target,
+                    reason=self._credentials.hide(reason),
+                ),
+                hint=phrase("as root on the host, run: usermod -aG wheel {user}; or sign in as root", user=user),
             )
         self._prefix, self._sudo_input = with_password, f"{password}\n"
 
@@ -122,8 +128,8 @@ class RemoteHost:
                 raise self._disk_full(total, free) from error
             raise HostError(
                 "install-copy",
-                f"cannot copy the installer to {self._target}: {error.reason}",
-                hint="check that the SSH server of the host allows SFTP",
+                phrase("cannot copy the installer to {target}: {reason}", target=self._target, reason=error.reason),
+                hint=phrase("check that the SSH server of the host allows SFTP"),
             ) from error
         return folder
 
@@ -134,8 +140,13 @@ class RemoteHost:
             reason = (prepared.errors.strip() or "it has no home directory")[:_MAX_LINE]
             raise HostError(
                 "install-copy",
-                f"cannot write into the home directory of {self._credentials.user} on {self._target}: {reason}",
-                hint="sign in as another user",
+                phrase(
+                    "cannot write into the home directory of {user} on {target}: {reason}",
+                    user=self._credentials.user,
+                    target=self._target,
+                    reason=reason,
+                ),
+                hint=phrase("sign in as another user"),
             )
         return prepared.output
 
@@ -149,9 +160,15 @@ class RemoteHost:
         """The error for a host without enough space."""
         return HostError(
             "install-disk-full",
-            f"the disk of {self._target} is too full: the installer needs {needed >> 20:,} MiB in the home directory "
-            f"of {self._credentials.user}, and {free >> 20:,} MiB are free",
-            hint="free space on the host, then start the installation again",
+            phrase(
+                "the disk of {target} is too full: the installer needs {needed} MiB in the home directory of {user}, "
+                "and {free} MiB are free",
+                target=self._target,
+                needed=f"{needed >> 20:,}",
+                user=self._credentials.user,
+                free=f"{free >> 20:,}",
+            ),
+            hint=phrase("free space on the host, then start the installation again"),
         )
 
     def _pass_on(self, line: str, on_line: Callable[[str], None]) -> None:

@@ -19,7 +19,6 @@ from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
 from girginosvm.core.errors import (
     Conflict,
-    FieldError,
     HostError,
     InternalError,
     Invalid,
@@ -29,10 +28,13 @@ from girginosvm.core.errors import (
     Problem,
     Unauthenticated,
     Unavailable,
+    field_error,
 )
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.cluster.identity import require_reachable
@@ -95,7 +97,7 @@ class InstallationService:
     async def handle(self, request: AgentRequest, caller: Caller) -> Result:
         """Answer one of ``REQUESTS``."""
         if caller.actor is None:
-            raise Unauthenticated("sign-in-needed", "sign-in required: the request has no token")
+            raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
         match request:
             case requests.ShowHostKey():
@@ -111,8 +113,11 @@ class InstallationService:
                     return Result(value=progress.installation)
                 raise NotFound(
                     "installation-missing",
-                    f"this node knows no installation {request.installation[:64]}; it forgets them when it restarts",
-                    hint="girginosvm installation list; the event log has the results: girginosvm event list",
+                    phrase(
+                        "this node knows no installation {installation}; it forgets them when it restarts",
+                        installation=request.installation[:64],
+                    ),
+                    hint=phrase("girginosvm installation list; the event log has the results: girginosvm event list"),
                 )
             case _:
                 return Result(value=self._list())
@@ -152,8 +157,10 @@ class InstallationService:
             request.user, password=request.password, private_key=request.private_key, passphrase=request.passphrase
         )
         if not (request.password or request.private_key):
-            detail = "a password or a private key is needed"
-            raise Invalid("body-invalid", f"password: {detail}", errors=(FieldError("/password", detail),))
+            detail = phrase("a password or a private key is needed")
+            raise Invalid(
+                "body-invalid", phrase("password: {detail}", detail=detail), errors=(field_error("/password", detail),)
+            )
         reservation = contextlib.ExitStack()
         with reservation:
             reservation.enter_context(self._reserve(target.ip))
@@ -209,7 +216,7 @@ class InstallationService:
             except Problem as problem:
                 progress.fail(problem)
             except asyncio.CancelledError:
-                progress.fail(_interrupted(address, "girginosvm was stopped on this node"))
+                progress.fail(_interrupted(address, phrase("girginosvm was stopped on this node")))
                 raise
             except Exception as error:
                 progress.fail(self._to_problem(address, error))
@@ -224,9 +231,12 @@ class InstallationService:
 
         if isinstance(error, asyncssh.Error | OSError | TimeoutError):
             reason = "no answer in time" if isinstance(error, TimeoutError) else str(error) or type(error).__name__
-            return _interrupted(address, f"the SSH connection ended: {reason[:200]}")
+            return _interrupted(address, phrase("the SSH connection ended: {reason}", reason=reason[:200]))
         self._log.error("installation.internal-error", address=address, error=type(error).__name__)
-        return InternalError("internal-error", f"a fault in girginosvm ended the installation: {type(error).__name__}")
+        return InternalError(
+            "internal-error",
+            phrase("a fault in girginosvm ended the installation: {reason}", reason=type(error).__name__),
+        )
 
     async def _report(self, command: ReportInstallation, actor: Actor) -> None:
         """Write the result to the event log. The Raft process may be restarting, as it does for the second member."""
@@ -247,14 +257,16 @@ class InstallationService:
         if ip and ip in self._busy:
             raise Conflict(
                 "install-running",
-                f"an installation on {ip} is running already",
-                hint="to see it: girginosvm installation list",
+                phrase("an installation on {ip} is running already", ip=ip),
+                hint=phrase("to see it: girginosvm installation list"),
             )
         if len(self._busy) >= MAX_RUNNING:
             raise Unavailable(
                 "installations-busy",
-                f"{MAX_RUNNING} installations are running on this node, which is the limit",
-                hint="wait until one has ended: girginosvm installation list",
+                phrase(
+                    "{max_running} installations are running on this node, which is the limit", max_running=MAX_RUNNING
+                ),
+                hint=phrase("wait until one has ended: girginosvm installation list"),
                 retry_after_s=30,
             )
         self._busy.append(ip)
@@ -341,8 +353,11 @@ def _find_installer(folder: Path) -> Path:
     if not (folder / "install.sh").is_file():
         raise HostError(
             "installer-missing",
-            f"this node has no installer for other hosts: {folder}/install.sh does not exist",
-            hint=f"on this node, run: bash girginosvm-{__version__}-install.sh; it keeps the files for other hosts",
+            phrase("this node has no installer for other hosts: {folder}/install.sh does not exist", folder=folder),
+            hint=phrase(
+                "on this node, run: bash girginosvm-{version}-install.sh; it keeps the files for other hosts",
+                version=__version__,
+            ),
         )
     return folder
 
@@ -355,20 +370,27 @@ def _check_free(rows: tuple[MemberRow, ...], target: ssh.Target, name: str) -> N
         if parse_host_port(row.address)[0] == target.ip:
             raise Conflict(
                 "install-member",
-                f"the cluster already has a node {row.name} with the address {target.address}",
-                hint=f"if that host was installed again, first run: girginosvm membership remove {row.name} --lost",
+                phrase(
+                    "the cluster already has a node {name} with the address {address}",
+                    name=row.name,
+                    address=target.address,
+                ),
+                hint=phrase(
+                    "if that host was installed again, first run: girginosvm membership remove {name} --lost",
+                    name=row.name,
+                ),
             )
         if row.name == name:
             raise Conflict(
                 "install-member",
-                f"the cluster already has a node {name}, at {row.address}",
-                hint=f"choose another name, such as {name}-2",
+                phrase("the cluster already has a node {name}, at {address}", name=name, address=row.address),
+                hint=phrase("choose another name, such as {name}-2", name=name),
             )
 
 
-def _interrupted(address: str, reason: str) -> HostError:
+def _interrupted(address: str, reason: Message | str) -> HostError:
     return HostError(
         "install-interrupted",
-        f"the installation on {address} was interrupted: {reason}",
-        hint="start it again: it continues where it stopped",
+        phrase("the installation on {address} was interrupted: {reason}", address=address, reason=reason),
+        hint=phrase("start it again: it continues where it stopped"),
     )

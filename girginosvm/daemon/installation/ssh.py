@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from girginosvm.core.errors import Conflict, HostError, Invalid, Problem, SafetyCheckFailed
 from girginosvm.core.parsing.host_port import unreachable_host_reason
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 if TYPE_CHECKING:
     from asyncssh import SSHClientConnection, SSHKey
@@ -68,22 +70,26 @@ async def resolve(address: str, port: int) -> Target:
     except (OSError, UnicodeError) as error:
         raise Invalid(
             "install-address",
-            f"cannot find the host {address}: {getattr(error, 'strerror', None) or error}",
-            hint="check the name, or use the IP address",
+            phrase(
+                "cannot find the host {address}: {reason}",
+                address=address,
+                reason=getattr(error, "strerror", None) or error,
+            ),
+            hint=phrase("check the name, or use the IP address"),
         ) from error
     ip = str(found[0][4][0])
     parsed = ipaddress.ip_address(ip.partition("%")[0])
     parsed = getattr(parsed, "ipv4_mapped", None) or parsed
-    reason = unreachable_host_reason(ip)
+    reason: Message | str = unreachable_host_reason(ip)
     if parsed.is_loopback:
-        reason = f"{ip} is this node itself"
+        reason = phrase("{ip} is this node itself", ip=ip)
     elif parsed.is_link_local:
-        reason = f"{ip} is a link-local address"
+        reason = phrase("{ip} is a link-local address", ip=ip)
     if reason:
         raise Invalid(
             "install-address",
-            f"{address} is not the address of a new host: {reason}",
-            hint="use the IP address at which the nodes of the cluster can reach the host",
+            phrase("{address} is not the address of a new host: {reason}", address=address, reason=reason),
+            hint=phrase("use the IP address at which the nodes of the cluster can reach the host"),
         )
     return Target(address, ip, port)
 
@@ -115,11 +121,21 @@ async def fetch_host_key(target: Target, fingerprint: str = "") -> SSHKey:
     if presented:
         raise SafetyCheckFailed(
             "host-key-changed",
-            f"{target} does not have the SSH host key {fingerprint}; it has {', '.join(presented)}",
-            hint="if the host was installed again, confirm its new key. If not, another host may be answering at this "
-            "address",
+            phrase(
+                "{target} does not have the SSH host key {fingerprint}; it has {presented}",
+                target=target,
+                fingerprint=fingerprint,
+                presented=", ".join(presented),
+            ),
+            hint=phrase(
+                "if the host was installed again, confirm its new key. If not, another host may be answering at this "
+                "address"
+            ),
         )
-    raise HostError("ssh-unreachable", f"{target} has no SSH host key of a supported type (Ed25519, ECDSA, RSA)")
+    raise HostError(
+        "ssh-unreachable",
+        phrase("{target} has no SSH host key of a supported type (Ed25519, ECDSA, RSA)", target=target),
+    )
 
 
 def unconfirmed_key(target: Target, key: SSHKey) -> Conflict:
@@ -127,8 +143,15 @@ def unconfirmed_key(target: Target, key: SSHKey) -> Conflict:
     fingerprint = key.get_fingerprint()
     return Conflict(
         "host-key-unconfirmed",
-        f"the SSH host key of {target} has not been confirmed: {fingerprint} ({key.get_algorithm()})",
-        hint=f"if the host itself shows the same fingerprint, add: --host-key {fingerprint}",
+        phrase(
+            "the SSH host key of {target} has not been confirmed: {fingerprint} ({algorithm})",
+            target=target,
+            fingerprint=fingerprint,
+            algorithm=key.get_algorithm(),
+        ),
+        hint=phrase(
+            "if the host itself shows the same fingerprint, add: --host-key {fingerprint}", fingerprint=fingerprint
+        ),
     )
 
 
@@ -161,8 +184,8 @@ async def connect(target: Target, key: SSHKey, credentials: Credentials) -> SSHC
     except asyncssh.HostKeyNotVerifiable as error:  # it changed since it was fetched
         raise SafetyCheckFailed(
             "host-key-changed",
-            f"{target} does not have the confirmed SSH host key any more",
-            hint="another host may be answering at this address; check it before you try again",
+            phrase("{target} does not have the confirmed SSH host key any more", target=target),
+            hint=phrase("another host may be answering at this address; check it before you try again"),
         ) from error
     except (asyncssh.PermissionDenied, asyncssh.IllegalUserName) as error:
         raise _sign_in_problem(target, credentials) from error
@@ -182,28 +205,34 @@ def _read_private_key(credentials: Credentials) -> SSHKey:
     except asyncssh.KeyEncryptionError as error:
         raise Invalid(
             "ssh-key-invalid",
-            "the passphrase of the private key is missing or wrong",
-            hint="give the passphrase, or use another key",
+            phrase("the passphrase of the private key is missing or wrong"),
+            hint=phrase("give the passphrase, or use another key"),
         ) from error
     except (asyncssh.KeyImportError, ValueError) as error:
         raise Invalid(
             "ssh-key-invalid",
-            "this is not a complete private SSH key",
-            hint="use the whole file without the ending .pub, such as ~/.ssh/id_ed25519",
+            phrase("this is not a complete private SSH key"),
+            hint=phrase("use the whole file without the ending .pub, such as ~/.ssh/id_ed25519"),
         ) from error
 
 
 def _sign_in_problem(target: Target, credentials: Credentials) -> Conflict:
-    used = "the private key" if credentials.private_key else "the password"
-    hint = "check user and password"
+    used = phrase("the private key") if credentials.private_key else phrase("the password")
+    hint = phrase("check user and password")
     if credentials.private_key:
-        hint = f"add its public key to ~{credentials.user}/.ssh/authorized_keys on the host, or use the password"
-    elif credentials.user == "root":
-        hint = (
-            "check the password. AlmaLinux refuses passwords of root over SSH by default: use a private key, or a user "
-            "who may use sudo"
+        hint = phrase(
+            "add its public key to ~{user}/.ssh/authorized_keys on the host, or use the password", user=credentials.user
         )
-    return Conflict("ssh-denied", f"{target} refused {used} of user {credentials.user}", hint=hint)
+    elif credentials.user == "root":
+        hint = phrase(
+            "check the password. AlmaLinux refuses passwords of root over SSH by default: "
+            "use a private key, or a user who may use sudo"
+        )
+    return Conflict(
+        "ssh-denied",
+        phrase("{target} refused {used} of user {user}", target=target, used=used, user=credentials.user),
+        hint=hint,
+    )
 
 
 def _connection_problem(target: Target, error: BaseException) -> Problem:
@@ -215,6 +244,6 @@ def _connection_problem(target: Target, error: BaseException) -> Problem:
         reason = str(error) or type(error).__name__
     return HostError(
         "ssh-unreachable",
-        f"no SSH connection to {target}: {reason[:200]}",
-        hint="check address and port, that the host is on, and that its firewall allows SSH from this node",
+        phrase("no SSH connection to {target}: {reason}", target=target, reason=reason[:200]),
+        hint=phrase("check address and port, that the host is on, and that its firewall allows SSH from this node"),
     )

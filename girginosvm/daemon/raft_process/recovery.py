@@ -29,6 +29,7 @@ from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.system import durable_files
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster.responses import LostMember
 from girginosvm.raft.conf_state import ConfState
@@ -89,7 +90,9 @@ def save_plan(
     try:
         durable_files.replace_file(path, msgspec.json.encode(plan), failpoint_name="recover.written")
     except OSError as error:
-        raise HostError("recover-unwritten", f"cannot write {path}: {error}") from error
+        raise HostError(
+            "recover-unwritten", phrase("cannot write {path}: {reason}", path=path, reason=error)
+        ) from error
 
 
 def _check_free_space(*directories: Path) -> None:
@@ -104,7 +107,12 @@ def _check_free_space(*directories: Path) -> None:
         free_bytes = filesystem.f_bavail * filesystem.f_frsize
         if free_bytes < _MIN_FREE_BYTES:
             free, needed = format_size(free_bytes), format_size(_MIN_FREE_BYTES)
-            detail = f"the recovery was not started: {directory} has {free} free, and {needed} are needed"
+            detail = phrase(
+                "the recovery was not started: {directory} has {free} free, and {needed} are needed",
+                directory=directory,
+                free=free,
+                needed=needed,
+            )
             raise HostError("disk-full", detail)
 
 
@@ -116,9 +124,17 @@ def load_plan(directory: Path, member: str) -> RecoveryPlan | None:
     except FileNotFoundError:
         return None
     except (OSError, msgspec.MsgspecError) as error:
-        raise HostError("recover-unwritten", f"cannot read {path}: {error}") from error
+        raise HostError("recover-unwritten", phrase("cannot read {path}: {reason}", path=path, reason=error)) from error
     if plan.member != member:
-        raise HostError("recover-unwritten", f"{path} belongs to member {plan.member}, and this node is {member}")
+        raise HostError(
+            "recover-unwritten",
+            phrase(
+                "{path} belongs to member {member}, and this node is {other_member}",
+                path=path,
+                member=plan.member,
+                other_member=member,
+            ),
+        )
     return plan
 
 
@@ -144,7 +160,9 @@ def rewrite_journal(
         journal.save_conf_history(msgspec.msgpack.encode(ConfHistory(((entry.index, new_conf_state),))))
         journal.flush()
     except OSError as error:
-        raise HostError("journal-faulty", f"cannot write the new members to the Raft log: {error}") from error
+        raise HostError(
+            "journal-faulty", phrase("cannot write the new members to the Raft log: {reason}", reason=error)
+        ) from error
     failpoint("recover.journal:after")
     journal.recovered_entries.append(entry)  # as if it had been there when the journal was opened
     log.warning("raft.recovers", term=term, index=entry.index, without=[member.name for member in plan.lost_members])

@@ -14,6 +14,7 @@ from girginosvm.core.clock import LogClock
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, PreconditionFailed, Problem, Unavailable
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.features.center import certificates
 from girginosvm.features.center.acme_commands import (
@@ -120,7 +121,11 @@ class CertificateOrderReconciler:
         except PreconditionFailed:  # the order was replaced or cancelled
             return
         except TimeoutError:
-            detail = f"{plan.account.directory} did not issue the certificate within {_ORDER_TIMEOUT_S:g} s"
+            detail = phrase(
+                "{directory} did not issue the certificate within {order_timeout_s} s",
+                directory=plan.account.directory,
+                order_timeout_s=f"{_ORDER_TIMEOUT_S:g}",
+            )
             await self._report_failure(order, HostError("acme-unreachable", detail))
         except Problem as problem:
             await self._report_failure(order, problem)
@@ -186,7 +191,9 @@ class CertificateOrderReconciler:
             if error.code != "acme-challenge" or not problems:
                 raise
             reasons = "; ".join(sorted(set(problems.values())))
-            raise HostError("acme-challenge", f"{error.detail}. A center {reasons}") from error
+            raise HostError(
+                "acme-challenge", phrase("{reason}. A center {reasons}", reason=error.cause, reasons=reasons)
+            ) from error
 
     def _read(self, chain: str, key: str, order: int) -> StoreCertificate:
         from girginosvm.http.certificates.public_certificate import read_certificate

@@ -6,6 +6,8 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.texts.messages import Message
+
 # The steps of an installation, in order.
 STEPS: Final = ("connect", "check", "copy", "install", "join")
 
@@ -20,12 +22,15 @@ class HostKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class InstallationError(msgspec.Struct, frozen=True):
-    """Why an installation failed, and what to do next. ``family``: the class of the error."""
+    """Why an installation failed, and what to do next. ``family``: the class of the error. ``detail_said`` and
+    ``hint_said``: code and values of these texts, for translation."""
 
     family: str
     code: str
     detail: str
     hint: str
+    detail_said: Message | None = None
+    hint_said: Message | None = None
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.host.network_types import LINK_GATEWAY, LINK_GATEWAY6, BridgeSpec, NetworkSpec
 from girginosvm.core.host.networks import (
     is_usable_name_server,
@@ -17,6 +17,7 @@ from girginosvm.core.host.networks import (
     parse_prefix,
     reserved_reason,
 )
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.network.records import AddressSpace, NetworkDefinition
 
 if TYPE_CHECKING:
@@ -29,9 +30,9 @@ _PRIVATE: Final = tuple(
 _UNICAST6: Final = tuple(map(parse_prefix, ("2000::/3", "fc00::/7")))
 
 
-def invalid(pointer: str, detail: str) -> Invalid:
+def invalid(pointer: str, detail: Message | str) -> Invalid:
     """Return the error for a wrong field of a network."""
-    return Invalid("network-invalid", detail, errors=(FieldError(pointer, detail),))
+    return Invalid("network-invalid", detail, errors=(field_error(pointer, detail),))
 
 
 def define_network(command: AddNetwork) -> NetworkDefinition:

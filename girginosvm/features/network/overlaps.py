@@ -55,7 +55,7 @@ def find_overlap(
 def find_import_conflict(db: Database, network: AddressSpace, others: tuple[AddressSpace, ...]) -> str:
     """Return why a network cannot come along with a joining node, or "" if it can."""
     reason = reserved_reason(parse_network(network.cidr)) if network.cidr else ""
-    return reason or find_overlap(db, network, others)
+    return str(reason or find_overlap(db, network, others))
 
 
 class _MemberAddresses(Record, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ from josepy.util import ComparableECKey
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.system.host_ca import host_ca_bundle
+from girginosvm.core.texts.phrases import phrase
 
 T = TypeVar("T")
 _TIMEOUT_S: Final = 20
@@ -174,7 +175,9 @@ class AcmeClient:
             offered = [body for body in authorization.body.challenges if isinstance(body.chall, challenges.HTTP01)]
             if not offered:
                 name = authorization.body.identifier.value
-                raise HostError("acme-refused", f"the CA does not offer the challenge http-01 for {name}")
+                raise HostError(
+                    "acme-refused", phrase("the CA does not offer the challenge http-01 for {name}", name=name)
+                )
             pending.append(offered[0])
         return pending
 
@@ -188,8 +191,17 @@ class AcmeClient:
         for state in states:
             if state.status not in (messages.STATUS_PENDING, messages.STATUS_PROCESSING, messages.STATUS_VALID):
                 found = next((body.error for body in state.challenges if body.error is not None), None)
-                reason = found.detail if found is not None else f"its state is {state.status.name}"
-                raise HostError("acme-challenge", f"the CA could not verify {state.identifier.value}: {reason}")
+                reason = (
+                    found.detail if found is not None else phrase("its state is {status}", status=state.status.name)
+                )
+                raise HostError(
+                    "acme-challenge",
+                    phrase(
+                        "the CA could not verify {identifier}: {reason}",
+                        identifier=state.identifier.value,
+                        reason=reason,
+                    ),
+                )
         return all(state.status == messages.STATUS_VALID for state in states)
 
     def _record_retry_after(self, response: requests.Response, *_: Any, **__: Any) -> None:
@@ -210,19 +222,25 @@ class AcmeClient:
         except errors.IssuanceError as error:
             raise self._refused(error.error.code or "", error.error.detail or str(error)) from error
         except requests.RequestException as error:
-            detail = f"cannot connect to the CA at {self._url}: {_network_reason(error)}"
+            detail = phrase("cannot connect to the CA at {url}: {reason}", url=self._url, reason=_network_reason(error))
             raise HostError("acme-unreachable", detail) from error
         except (errors.Error, JoseError, ValueError, KeyError, AttributeError) as error:
-            detail = f"{self._url} does not answer like an ACME server"
+            detail = phrase("{url} does not answer like an ACME server", url=self._url)
             raise HostError("acme-unreachable", detail, retry_after_s=self._retry_after_s) from error
 
     def _refused(self, kind: str, reason: str) -> HostError:
         if kind == "rateLimited":
-            detail = f"the CA accepts no more orders for now: {reason}"
+            detail = phrase("the CA accepts no more orders for now: {reason}", reason=reason)
             return HostError("acme-limit", detail, retry_after_s=self._retry_after_s)
         if kind in _CHALLENGE_ERRORS:
-            return HostError("acme-challenge", f"the CA could not verify the names of the centers: {reason}")
-        return HostError("acme-refused", f"the CA refused the order: {reason}", retry_after_s=self._retry_after_s)
+            return HostError(
+                "acme-challenge", phrase("the CA could not verify the names of the centers: {reason}", reason=reason)
+            )
+        return HostError(
+            "acme-refused",
+            phrase("the CA refused the order: {reason}", reason=reason),
+            retry_after_s=self._retry_after_s,
+        )
 
 
 def _load_key(pem: str) -> ec.EllipticCurvePrivateKey:

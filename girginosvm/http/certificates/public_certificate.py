@@ -20,8 +20,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.system.host_ca import host_ca_bundle
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.certificates import client_hello
 
 _PEM_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
@@ -51,12 +53,14 @@ def read_certificate(certificates: str, key: str, *, now_ms: int = 0) -> PublicC
     """
     certificate_blocks, key_blocks = _split_blocks(certificates), _split_blocks(key)
     if _count(certificate_blocks, "KEY") and _count(key_blocks, "CERTIFICATE") and not _count(key_blocks, "KEY"):
-        raise _key_error("the files are swapped: the one for the certificate has the key, and the other way round")
+        raise _key_error(
+            phrase("the files are swapped: the one for the certificate has the key, and the other way round")
+        )
     found = _load_certificates([*certificate_blocks, *key_blocks])
     private_key = _load_key(key_blocks if _count(key_blocks, "KEY") else certificate_blocks)
     leaf = next((candidate for candidate in found if _public_bytes(candidate) == _public_bytes(private_key)), None)
     if leaf is None:
-        raise _key_error(f"the key does not belong to the certificate for {_describe(found[0])}")
+        raise _key_error(phrase("the key does not belong to the certificate for {found}", found=_describe(found[0])))
     chain, warning = _order_chain(leaf, found)
     if now_ms:
         _check_validity(leaf, datetime.fromtimestamp(now_ms / 1000, UTC))
@@ -76,7 +80,7 @@ def read_certificate(certificates: str, key: str, *, now_ms: int = 0) -> PublicC
     try:
         server_context(result.chain, result.key)
     except ssl.SSLError as error:
-        raise _unsuitable(f"TLS does not accept it: {error.reason or error}") from error
+        raise _unsuitable(phrase("TLS does not accept it: {reason}", reason=error.reason or error)) from error
     return result
 
 
@@ -117,26 +121,26 @@ def _load_certificates(blocks: Iterable[tuple[str, str]]) -> list[x509.Certifica
             try:
                 certificate = x509.load_pem_x509_certificate(text.encode())
             except ValueError:
-                raise _unsuitable("a certificate in the file is damaged") from None
+                raise _unsuitable(phrase("a certificate in the file is damaged")) from None
             found.setdefault(certificate.fingerprint(hashes.SHA256()), certificate)
     if not found:
-        raise _unsuitable("the file contains no certificate in PEM format (-----BEGIN CERTIFICATE-----)")
+        raise _unsuitable(phrase("the file contains no certificate in PEM format (-----BEGIN CERTIFICATE-----)"))
     return list(found.values())
 
 
 def _load_key(blocks: Sequence[tuple[str, str]]) -> PrivateKeyTypes:
     keys = [text for kind, text in blocks if kind.endswith("PRIVATE KEY")]
     if not keys:
-        raise _key_error("there is no private key in PEM format (-----BEGIN PRIVATE KEY-----)")
+        raise _key_error(phrase("there is no private key in PEM format (-----BEGIN PRIVATE KEY-----)"))
     if len(keys) > 1:
-        raise _key_error("the file has several private keys; give only the one of the certificate")
+        raise _key_error(phrase("the file has several private keys; give only the one of the certificate"))
     if "ENCRYPTED" in keys[0]:
-        hint = "remove its password first: openssl pkey -in key.pem -out plain.pem"
-        raise _key_error("the private key is encrypted with a password", hint)
+        hint = phrase("remove its password first: openssl pkey -in key.pem -out plain.pem")
+        raise _key_error(phrase("the private key is encrypted with a password"), hint)
     try:
         return serialization.load_pem_private_key(keys[0].encode(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise _key_error("the private key is damaged, or of an unknown type") from None
+        raise _key_error(phrase("the private key is damaged, or of an unknown type")) from None
 
 
 def _order_chain(leaf: x509.Certificate, found: Sequence[x509.Certificate]) -> tuple[list[x509.Certificate], str]:
@@ -156,9 +160,12 @@ def _order_chain(leaf: x509.Certificate, found: Sequence[x509.Certificate]) -> t
         return (chain[:-1] or chain), ""
     if any(_is_issued_by(last, root) for root in _host_roots(last.issuer)):
         return chain, ""
-    missing = f"the certificate of its issuer, {_name_of(last.issuer)}, is missing"
+    missing = phrase("the certificate of its issuer, {issuer}, is missing", issuer=_name_of(last.issuer))
     if len(chain) < len(found) or (last is leaf and _is_publicly_logged(leaf)):
-        raise _unsuitable(f"the chain is incomplete: {missing}", "use the file with the whole chain: fullchain.pem")
+        raise _unsuitable(
+            phrase("the chain is incomplete: {missing}", missing=missing),
+            phrase("use the file with the whole chain: fullchain.pem"),
+        )
     return chain, f"the chain may be incomplete: this host does not know the issuer {_name_of(last.issuer)}"
 
 
@@ -191,11 +198,21 @@ def _is_publicly_logged(certificate: x509.Certificate) -> bool:
 
 def _check_validity(leaf: x509.Certificate, now: datetime) -> None:
     if leaf.not_valid_after_utc <= now:
-        raise _unsuitable(f"the certificate for {_describe(leaf)} expired on {leaf.not_valid_after_utc:%Y-%m-%d}")
+        raise _unsuitable(
+            phrase(
+                "the certificate for {leaf} expired on {not_valid_after_utc}",
+                leaf=_describe(leaf),
+                not_valid_after_utc=f"{leaf.not_valid_after_utc:%Y-%m-%d}",
+            )
+        )
     if leaf.not_valid_before_utc > now:
         raise _unsuitable(
-            f"the certificate for {_describe(leaf)} is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC",
-            "check the clock of this host: timedatectl",
+            phrase(
+                "the certificate for {leaf} is not valid before {not_valid_before_utc} UTC",
+                leaf=_describe(leaf),
+                not_valid_before_utc=f"{leaf.not_valid_before_utc:%Y-%m-%d %H:%M}",
+            ),
+            phrase("check the clock of this host: timedatectl"),
         )
 
 
@@ -206,10 +223,10 @@ def _check_usable(leaf: x509.Certificate) -> tuple[str, ...]:
     except x509.ExtensionNotFound:
         usages = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
     if not {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE} & set(usages):
-        raise _unsuitable(f"the certificate for {_describe(leaf)} is not for servers")
+        raise _unsuitable(phrase("the certificate for {leaf} is not for servers", leaf=_describe(leaf)))
     names = _names(leaf)
     if not names:
-        raise _unsuitable("the certificate has no DNS name (subject alternative name), which browsers require")
+        raise _unsuitable(phrase("the certificate has no DNS name (subject alternative name), which browsers require"))
     return names
 
 
@@ -249,9 +266,9 @@ def _to_ms(time: datetime) -> int:
     return int(time.timestamp() * 1000)
 
 
-def _key_error(detail: str, hint: str = "") -> Invalid:
-    return Invalid("certificate-key", detail, hint=hint, errors=(FieldError("/key", detail),))
+def _key_error(detail: Message | str, hint: Message | str = "") -> Invalid:
+    return Invalid("certificate-key", detail, hint=hint, errors=(field_error("/key", detail),))
 
 
-def _unsuitable(detail: str, hint: str = "") -> Invalid:
-    return Invalid("certificate-unsuitable", detail, hint=hint, errors=(FieldError("/cert", detail),))
+def _unsuitable(detail: Message | str, hint: Message | str = "") -> Invalid:
+    return Invalid("certificate-unsuitable", detail, hint=hint, errors=(field_error("/cert", detail),))

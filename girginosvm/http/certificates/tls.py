@@ -24,6 +24,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.system.durable_files import replace_file
 from girginosvm.core.system.tls_without_expiry import ignore_expiry
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.certificates import client_hello
 
 VALID_DAYS: Final = 90
@@ -115,7 +116,7 @@ class CertificateStore:
             if not csr.is_signature_valid or not isinstance(key, ec.EllipticCurvePublicKey):
                 raise ValueError("it is not signed with its own elliptic-curve key")
         except ValueError as error:
-            raise Invalid("signing-request", f"invalid certificate request: {error}") from error
+            raise Invalid("signing-request", phrase("invalid certificate request: {reason}", reason=error)) from error
         ca_key, ca = self._load_or_create_ca(now)
         return _sign(ca_key, ca, key, certificate_names(names), uri, now).public_bytes(serialization.Encoding.PEM)
 
@@ -273,7 +274,7 @@ def _create_ca_certificate(key: ec.EllipticCurvePrivateKey, now: datetime) -> x5
 def bundle_key_and_certificate(key: ec.EllipticCurvePrivateKey, certificate: bytes) -> bytes:
     """Return key and certificate in one PEM file. Raises HostError ``certificate-foreign`` if they do not match."""
     if _public_key_bytes(x509.load_pem_x509_certificate(certificate)) != _public_key_bytes(key):
-        raise HostError("certificate-foreign", "the received certificate belongs to another key")
+        raise HostError("certificate-foreign", phrase("the received certificate belongs to another key"))
     return _private_key_pem(key) + certificate
 
 
@@ -285,7 +286,7 @@ def fingerprint(certificate: bytes) -> str:
     try:
         return x509.load_pem_x509_certificate(certificate).fingerprint(hashes.SHA256()).hex()
     except ValueError as error:
-        raise Invalid("certificate-unreadable", f"invalid certificate: {error}") from error
+        raise Invalid("certificate-unreadable", phrase("invalid certificate: {reason}", reason=error)) from error
 
 
 def first_certificate(certificates: str) -> str:
@@ -296,7 +297,7 @@ def first_certificate(certificates: str) -> str:
     try:
         certificate = x509.load_pem_x509_certificate(certificates.encode("utf-8", "replace"))
     except ValueError as error:
-        raise Invalid("certificate-unreadable", f"invalid certificate: {error}") from error
+        raise Invalid("certificate-unreadable", phrase("invalid certificate: {reason}", reason=error)) from error
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 
@@ -339,8 +340,13 @@ def _load_ca(key_file: Path, ca_file: Path) -> tuple[ec.EllipticCurvePrivateKey,
         reason = str(error).partition("\n")[0] or type(error).__name__
         raise HostError(
             "pki-damaged",
-            f"{key_file} and {ca_file} do not belong together or are damaged: {reason}",
-            hint="restore both files from a backup",
+            phrase(
+                "{key_file} and {ca_file} do not belong together or are damaged: {reason}",
+                key_file=key_file,
+                ca_file=ca_file,
+                reason=reason,
+            ),
+            hint=phrase("restore both files from a backup"),
         ) from error
     return key, certificate
 

@@ -19,6 +19,7 @@ import msgspec
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.log_entries import AppliedPosition, ApplyHalted, ApplyResult, Entry
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.apply.apply_thread import Applier, CheckpointDone, InstallDone
 from girginosvm.raft.apply.snapshot_transfer import SnapshotTransfer
 from girginosvm.raft.consensus.core import RaftCore
@@ -174,7 +175,11 @@ class ApplyLoop:
             self.halt_reason = str(error)
             self._logger.error("raft.halted", reason=self.halt_reason)
             self._proposals.fail_all(
-                Unavailable("halted", f"this node has stopped applying changes: {self.halt_reason}"), self.halt_reason
+                Unavailable(
+                    "halted",
+                    phrase("this node has stopped applying changes: {halt_reason}", halt_reason=self.halt_reason),
+                ),
+                self.halt_reason,
             )
         if not self.halt_reason:
             self._start_checkpoint()

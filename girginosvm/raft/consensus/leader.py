@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.log_entries import ConfChange, Entry
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.consensus.core import RaftCore
 from girginosvm.raft.consensus.proposals import Proposal, ProposalQueue
 from girginosvm.raft.log.raft_log import RaftLog
@@ -114,19 +115,29 @@ class LeaderState:
             core.is_leader and log.term_at(core.commit_index) == core.term and log.conf_index <= core.commit_index
         )
         if not is_ready or proposals.has_conf_change:
-            detail = "this node is not the leader, or another change of members is still running"
+            detail = phrase("this node is not the leader, or another change of members is still running")
             proposal.callback(Unavailable("change-pending", detail, retry_after_s=1))
             return
         match_indexes = core.match_indexes()
         lag = {peer: log.last_entry_id.index - match_indexes.get(peer, 0) for peer in connected}
         reject_reason = log.conf_state.reject_reason(change, leader=core.leader, lag=lag)
         if reject_reason:
-            proposal.callback(Conflict("change-refused", f"{change.kind} {change.member}: {reject_reason}"))
+            proposal.callback(
+                Conflict(
+                    "change-refused",
+                    phrase(
+                        "{kind} {member}: {reject_reason}",
+                        kind=change.kind,
+                        member=change.member,
+                        reject_reason=reject_reason,
+                    ),
+                )
+            )
             return
         if change.kind == "promote" and match_indexes.get(change.member, 0) < log.conf_index:
             # The new voter must know of its nomination before it may be needed for a majority: this leader could fail
             # together with the entry that promotes it.
-            detail = f"{change.member} does not know yet that it will vote"
+            detail = phrase("{member} does not know yet that it will vote", member=change.member)
             proposal.callback(Unavailable("change-pending", detail, retry_after_s=1))
             return
         entry = Entry(0, core.term, 0, core.leader, (), proposals.track_conf_change(core.term, proposal), change)

@@ -16,6 +16,7 @@ import msgspec
 
 from girginosvm.core.errors import Invalid, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.log_entries import Entry
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.messages import ForwardedBatch
 
 MAX_BATCH_BYTES: Final = 1024 * 1024
@@ -56,14 +57,20 @@ def check_command_size(command: bytes) -> None:
     if len(command) > MAX_BATCH_BYTES:
         raise Invalid(
             "command-too-large",
-            f"the request is too large: {len(command):,} bytes, at most {MAX_BATCH_BYTES:,} are possible",
+            phrase(
+                "the request is too large: {count} bytes, at most {max_batch_bytes} are possible",
+                count=f"{len(command):,}",
+                max_batch_bytes=f"{MAX_BATCH_BYTES:,}",
+            ),
         )
 
 
 def queue_full_error() -> Unavailable:
     """The answer to a command that arrives while `MAX_PENDING` others wait."""
     return Unavailable(
-        "too-many-waiting", f"the node is overloaded: {MAX_PENDING:,} changes are waiting", retry_after_s=1
+        "too-many-waiting",
+        phrase("the node is overloaded: {max_pending} changes are waiting", max_pending=f"{MAX_PENDING:,}"),
+        retry_after_s=1,
     )
 
 
@@ -144,7 +151,7 @@ class ProposalQueue:
             self._pending = deque(sorted((*batch.commands, *self._pending), key=lambda proposal: proposal.sequence))
         elif batch is not None:
             batch.commands[0].callback(
-                Unavailable("change-lost", "the leader changed, and the members were not changed")
+                Unavailable("change-lost", phrase("the leader changed, and the members were not changed"))
             )
 
     def on_applied(self, entry: Entry, results: Sequence[bytes]) -> None:
@@ -177,15 +184,19 @@ class ProposalQueue:
     def _fail_unknown(self, batch_ids: list[int], reason: str) -> None:
         for batch_id in batch_ids:
             for proposal in self._in_flight.pop(batch_id).commands:
-                proposal.callback(OutcomeUnknown("outcome-unknown", f"the request may have been applied: {reason}"))
+                proposal.callback(
+                    OutcomeUnknown(
+                        "outcome-unknown", phrase("the request may have been applied: {reason}", reason=reason)
+                    )
+                )
 
 
 def _no_leader_error() -> NoQuorum:
-    hint = (
-        "girginosvm quorum shows which voting nodes are unreachable: start them, or repair the network. Only if most "
-        "of them are lost for good: girginosvm cluster recover"
+    hint = phrase(
+        "girginosvm quorum shows which voting nodes are unreachable: "
+        "start them, or repair the network. Only if most of them are lost for good: girginosvm cluster recover"
     )
-    detail = "the change was not made: the cluster has no leader. Running VMs are not affected"
+    detail = phrase("the change was not made: the cluster has no leader. Running VMs are not affected")
     return NoQuorum("no-leader", detail, hint=hint, retry_after_s=1)
 
 

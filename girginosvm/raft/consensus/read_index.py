@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.consensus.core import RaftCore
 from girginosvm.raft.log.raft_log import RaftLog
 from girginosvm.raft.messages import LeadershipCheck, Outgoing, ReadIndexRequest, ReadIndexResponse
@@ -99,7 +100,9 @@ class ReadRequests:
                 del self._reads[nonce]
                 read.callback(
                     Unavailable(
-                        "no-fresh-read", "cannot read the latest data: no leader has answered in time", retry_after_s=1
+                        "no-fresh-read",
+                        phrase("cannot read the latest data: no leader has answered in time"),
+                        retry_after_s=1,
                     )
                 )
 

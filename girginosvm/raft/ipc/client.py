@@ -20,6 +20,7 @@ from girginosvm.core.errors import Conflict, Invalid, OutcomeUnknown, Unavailabl
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import ConfChange
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.consensus.recovery import RecoveryRequest
 from girginosvm.raft.ipc.protocol import (
     HELLO_TIMEOUT_S,
@@ -149,7 +150,7 @@ class RaftClient:
         """Request the status of the node."""
         response = await self._request(GetStatus, 5.0)
         if response.status is None:
-            raise Unavailable("raft-away", "the raft process gave no status", retry_after_s=1)
+            raise Unavailable("raft-away", phrase("the raft process gave no status"), retry_after_s=1)
         return response.status
 
     async def propose_conf_change(self, change: ConfChange) -> None:
@@ -192,13 +193,17 @@ class RaftClient:
     async def _request(self, create_message: Callable[[int], ClientMessage], timeout_s: float) -> Response:
         connection = self._connection
         if connection is None:
-            raise Unavailable("raft-away", "the Raft service of this node does not respond", retry_after_s=1)
+            raise Unavailable("raft-away", phrase("the Raft service of this node does not respond"), retry_after_s=1)
         request_id = next(self._request_ids)
         data = encode_frame(create_message(request_id))
         if len(data) > MAX_FRAME_BYTES:
             raise Invalid(
                 "command-too-large",
-                f"the request is too large: {len(data):,} bytes, at most {MAX_FRAME_BYTES:,} are possible",
+                phrase(
+                    "the request is too large: {count} bytes, at most {max_frame_bytes} are possible",
+                    count=f"{len(data):,}",
+                    max_frame_bytes=f"{MAX_FRAME_BYTES:,}",
+                ),
             )
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         self._pending[request_id] = future
@@ -208,7 +213,9 @@ class RaftClient:
             async with asyncio.timeout(timeout_s):
                 response = await future
         except TimeoutError as error:
-            raise OutcomeUnknown("no-answer", f"the Raft service did not respond within {timeout_s:g} s") from error
+            raise OutcomeUnknown(
+                "no-answer", phrase("the Raft service did not respond within {timeout_s} s", timeout_s=f"{timeout_s:g}")
+            ) from error
         finally:
             self._pending.pop(request_id, None)
         if response.error is not None:
@@ -227,8 +234,10 @@ class RaftClient:
                 connection.write(encode_frame(Hello(self._release)))
                 hello = await connection.hello
             if hello.release != self._release:
-                detail = (
-                    f"the services have different releases: girginosvm-raft {hello.release}, girginosvm {self._release}"
+                detail = phrase(
+                    "the services have different releases: girginosvm-raft {release}, girginosvm {other_release}",
+                    release=hello.release,
+                    other_release=self._release,
                 )
                 raise Conflict("release-differs", detail, hint="systemctl restart girginosvm-raft girginosvm")
             self.member, self._connection, self._failed_connects = hello.member, connection, 0
@@ -257,5 +266,5 @@ class RaftClient:
         for future in self._pending.values():
             if not future.done():
                 future.set_exception(
-                    OutcomeUnknown("connection-lost", "the Raft service stopped before the result was known")
+                    OutcomeUnknown("connection-lost", phrase("the Raft service stopped before the result was known"))
                 )

@@ -14,6 +14,7 @@ import msgspec
 from girginosvm.core.errors import OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.log_entries import ConfChange
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.raft.consensus import proposals
 from girginosvm.raft.ipc.protocol import (
     HELLO_TIMEOUT_S,
@@ -65,7 +66,7 @@ class ServerHooks(msgspec.Struct, frozen=True):
 
 
 def _restart_unsupported(request: Restart) -> None:
-    raise Unavailable("no-turn", f"this Raft service does not support the mode {request.mode!r}")
+    raise Unavailable("no-turn", phrase("this Raft service does not support the mode {mode}", mode=repr(request.mode)))
 
 
 async def start_server(
@@ -171,7 +172,9 @@ class _ClientConnection(FrameProtocol):
     def _respond(self, response: Response) -> None:
         data = encode_frame(response)
         if len(data) > MAX_FRAME_BYTES:
-            detail = f"the request was applied, but its answer is too large ({len(data):,} bytes)"
+            detail = phrase(
+                "the request was applied, but its answer is too large ({count} bytes)", count=f"{len(data):,}"
+            )
             data = encode_frame(Response(response.id, error=OutcomeUnknown("answer-too-long", detail).body()))
         self.write(data)
 

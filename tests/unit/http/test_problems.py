@@ -45,6 +45,11 @@ def test_problem_within_another_stays_translatable():
     assert outer.values == {"first": [TAKEN.detail_message], "rest": "from the host"}
 
 
+def test_exception_raised_with_a_phrase_stays_translatable():
+    assert phrase("{reason}", reason=ValueError(TAKEN.detail_message)).values == {"reason": [TAKEN.detail_message]}
+    assert phrase("{reason}", reason=OSError(2, "gone")).values == {"reason": "[Errno 2] gone"}
+
+
 def test_new_hint_drops_the_values_of_the_old_one():
     problem = problem_from_document(document(TAKEN))
     problem.set_hint("df")

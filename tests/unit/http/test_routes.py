@@ -38,8 +38,8 @@ async def test_all_field_errors_are_reported_with_pointers(server: SampleServer)
         "/name": "fault.kind",
         "/size": "fault.high",
         "/legs/1/length": "fault.low",
-        "/colour": None,
-        "/a~1b~0c": None,
+        "/colour": "unknown field",
+        "/a~1b~0c": "unknown field",
     }
     status, body, _ = await server.request("POST", "/v1/toys", body={})
     missing = {"code": "fault.missing", "values": {}}

@@ -144,7 +144,7 @@ export function ruleTable(onChange) {
       rows.forEach((row, index) => {
         const fault = faults.find(({ pointer }) => `${pointer}/`.startsWith(`/rules/${index}/`));
         // Without the number of the rule, which changes when it is moved.
-        const why = fault && (translateMessage(fault.detail_said) ?? fault.detail.replace(/^rule \d+: /, ""));
+        const why = fault && (translateMessage(fault.detail_said) ?? fault.detail).replace(/^\S+ \d+: /, "");
         row.error = why ? t("rule.invalid", { why }) : "";
       });
       const first = rows.findIndex((row) => row.error);

@@ -5,6 +5,7 @@ import { equivalents } from "../../components/forms/cli_and_rest.js";
 import { clusterFormPage, formFoot } from "../../components/forms/cluster_form_page.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { form } from "../../components/forms/form.js";
+import { translatedElement } from "../../components/server_messages.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { send } from "../../http.js";
 import { errorText, t } from "../../i18n.js";
@@ -101,7 +102,7 @@ function drawForm(body, { schema, method, path, cli, positionals }) {
     if (unavailable.textContent.startsWith(text)) return null;
     return unavailable.replaceChildren(
       shape("attn"),
-      h("div", {}, h("p", {}, h("b", {}, text)), h("p", { lang: "en" }, problem.hint)),
+      h("div", {}, h("p", {}, h("b", {}, text)), h("p", {}, translatedElement(problem.hint_said, problem.hint))),
     );
   }
 

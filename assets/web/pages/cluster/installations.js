@@ -1,9 +1,10 @@
 // Installations over SSH that the connected node has started: their steps live, the installer's output, the result.
 import { h, shape } from "../../components/dom.js";
+import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { get } from "../../http.js";
-import { errorText, number, t } from "../../i18n.js";
+import { errorText, loadErrorTexts, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { stream } from "../../store.js";
 
@@ -45,7 +46,7 @@ function card(installation, isOpen, retry) {
           "div",
           {},
           h("p", {}, h("b", {}, errorText(problem))),
-          problem.hint && h("p", { lang: "en" }, problem.hint),
+          problem.hint && h("p", {}, translatedElement(problem.hint_said, problem.hint)),
           h("button", { type: "button", class: "btn compact", onclick: () => retry(installation) }, t("install.again")),
         ),
       ),
@@ -93,6 +94,7 @@ export function installations({ retry, showUnavailable }) {
     clearTimeout(timer);
     // While the node restarts its services, the last known state stays.
     const answer = await get("/v1/installations").catch(() => null);
+    if (answer?.unavailable || answer?.items.some(({ problem }) => problem)) await loadErrorTexts();
     if (hasEnded) return;
     if (answer) {
       draw(answer.items);

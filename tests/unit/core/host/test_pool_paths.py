@@ -28,4 +28,4 @@ def test_only_files_are_below_another_root() -> None:
 
 
 def test_volume_group_cannot_be_named_as_a_directory() -> None:
-    assert "name the volume group" in pool_paths.reserved_reason("/dev/vg0")
+    assert "name the volume group" in str(pool_paths.reserved_reason("/dev/vg0"))

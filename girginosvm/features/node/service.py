@@ -234,8 +234,7 @@ def delete_node(tx: Tx, node: str) -> None:
     has sent the request: it can join again with its VMs."""
     if tx.node != node and has_own_data(tx, node):
         tx.halt_node(node)
-    if tx.version > 1:
-        operations.fail_operations_of(tx, node)
+    operations.fail_operations_of(tx, node)
     removals.delete(tx, "node", node)
 
 

@@ -121,6 +121,7 @@ def set_step(tx: Tx, subject_id: str, step: Message | str) -> None:
     )
 
 
+@since(version=2)
 def fail_operations_of(tx: Tx, node: str) -> None:
     """Fail the running operations of a removed node, which will never report their end."""
     tx.execute(

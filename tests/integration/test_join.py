@@ -205,7 +205,7 @@ def test_leave_is_refused_with_vms(start_node: StartNode) -> None:
     join(second, first, "n2", confirm=True)
     answer = second.call("POST", "/v1/membership/leave", {"confirm": True})
     assert answer["code"] == "node-has-machines"
-    assert "it has 1 VM" in answer["detail"]
+    assert "it has these VMs: " in answer["detail"]
 
 
 def test_node_removed_while_off_can_start_over(start_node: StartNode) -> None:

@@ -12,6 +12,7 @@ from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Conflict, InUse, NotFound, SafetyCheckFailed, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.cluster.identity import NodeIdentity
@@ -30,9 +31,11 @@ from girginosvm.features.membership import (
 from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node import service as nodes
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica import service as replicas
 from girginosvm.http.backend import Result
 from girginosvm.raft.ipc.client import RaftClient
+from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 
 _MAX_TRANSFER_ATTEMPTS: Final = 25
@@ -202,16 +205,14 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
             f"this node cannot leave: all other nodes are drained ({names}), and none can take over its vote",
             hint="girginosvm membership undrain NODE, for a node that stays",
         )
-    vms = nodes.vm_names_on(reader, member)
-    if vms:
-        raise InUse(
-            "node-has-machines",
-            f"this node cannot leave: it has {removal_preview.format_vm_count(vms)}: "
-            f"{removal_preview.format_names(vms)}",
-            hint="move these VMs away first (girginosvm node maintenance on NODE), or delete them. If the other nodes "
+    if obstacle := removals.find_obstacle(reader, REGISTRY.holdings, "node", member):
+        hint = phrase(
+            "move these VMs away first (girginosvm node maintenance on NODE), or delete them. If the other nodes "
             "have removed this node, do not delete them: join the cluster again, which keeps them "
-            "(girginosvm explain member-gone)",
+            "(girginosvm explain member-gone)"
         )
+        detail = phrase("this node cannot leave: {reason}", reason=obstacle.reason)
+        raise InUse("node-has-machines", detail, hint=hint if nodes.vm_names_on(reader, member) else obstacle.hint)
     copies = replicas.names_of_vms_with_copy(reader, member)
     if copies:
         raise InUse(

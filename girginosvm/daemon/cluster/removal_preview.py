@@ -13,6 +13,7 @@ from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import removal_preview, requests, responses
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import is_state_current
+from girginosvm.features.registry import REGISTRY
 from girginosvm.state.reader import Reader
 
 
@@ -27,7 +28,7 @@ class RemovalPreviewer:
         """What ``RemoveMember`` would delete, and why it would be refused. Raises NotFound for an unknown member."""
 
         def check(reader: Reader, is_isolated: bool) -> None:
-            removal_preview.check_removable(reader, request.member, lost=request.lost)
+            removal_preview.check_removable(reader, REGISTRY.holdings, request.member, lost=request.lost)
             if request.lost:
                 check_node_down(reader, request.member, isolated=is_isolated)
 

@@ -96,9 +96,3 @@ def close_center(tx: Tx, node: str) -> bool:
 def move_settings_to(tx: Tx, former_id: str, node: str) -> None:
     """Move the center of a host to its new node id."""
     tx.execute("UPDATE center SET node = ? WHERE node = ?", (node, former_id))
-
-
-def delete_node(tx: Tx, node: str) -> None:
-    """Delete the center of a removed node."""
-    tx.execute("DELETE FROM center WHERE node = ?", (node,))
-    tx.execute("DELETE FROM center_found WHERE node = ?", (node,))

@@ -2,9 +2,9 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.firewall import commands, groups, queries, schema
+from girginosvm.features.firewall import commands, groups, queries, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -39,7 +39,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("firewall", vm=Delete(), clone=BY_COMMAND, join=BY_COMMAND),
+        Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND),
         Holding("firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
         Holding("security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),  # made from the firewall
     ),

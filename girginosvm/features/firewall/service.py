@@ -8,12 +8,19 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.features.firewall.effective_rules import EffectiveRules
-from girginosvm.features.firewall.records import NO_FIREWALL, VmFirewall, find_firewall, find_vm_firewall
+from girginosvm.features.firewall.records import (
+    NO_FIREWALL,
+    StoredFirewall,
+    VmFirewall,
+    find_firewall,
+    find_vm_firewall,
+)
 from girginosvm.features.firewall.rules import OPEN, PRESETS, FirewallPolicy, named_groups
 from girginosvm.features.network.records import get_network, interfaces_of
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Database
+from girginosvm.state.records import Database, to_record
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -65,10 +72,9 @@ def require_chosen_policy(tx: Tx, vm: VmView, network_id: str) -> None:
         raise Conflict("firewall-missing", detail, hint=hint)
 
 
-def copy_policy(tx: Tx, source: str, vm: str) -> None:
-    """Give a new VM the confirmed rules of another one."""
-    if firewall := find_firewall(tx, source):
-        store(tx, vm, firewall.confirmed_policy)
+def store_copy(tx: Tx, row: Row) -> None:
+    """Give a clone the confirmed rules in the copy of a row of ``firewall``."""
+    store(tx, row["vm"], to_record(StoredFirewall, row).confirmed_policy)
 
 
 def revisions(reader: Reader, condition: str, node: str) -> dict[str, int]:

@@ -7,24 +7,15 @@ from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import NAME_PATTERN, ImageName, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import legacy
 from girginosvm.features.image.records import Image, find_copy, find_image, find_image_by_name
 from girginosvm.features.image.service import get_image
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
-
-
-def _require_not_in_drive(tx: Tx, image: Image) -> None:
-    user = tx.value(
-        "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_option WHERE instr(options, ?1) "
-        "UNION SELECT vm FROM vm_task WHERE instr(task, ?1)) ORDER BY name, id LIMIT 1",
-        (image.id,),
-    )
-    if user is not None:
-        detail = f"cannot delete image {image.name}: VM {user} has it in its drive, or is rebuilt from it"
-        raise InUse("image-in-use", detail, hint=f'girginosvm vm set {user} --iso ""')
 
 
 @action(
@@ -201,36 +192,15 @@ class RemoveImage(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_image(tx, self.image)
-        users = tx.column(
-            "SELECT vm.name FROM vm_disk JOIN vm ON vm.id = vm_disk.vm WHERE vm_disk.image = ? AND full_copy = 0 "
-            "ORDER BY vm.name, vm_disk.vm, vm_disk.n LIMIT 6",
-            (self.image,),
-        )
-        if users:
-            names = ", ".join(users[:5]) + (", ..." if len(users) > 5 else "")
-            raise InUse(
-                "image-in-use",
-                f"cannot delete image {row.name}: the disks of these VMs are linked clones of it: {names}",
-                hint="delete these VMs with their disks first (girginosvm vm delete VM --purge)",
-            )
-        retained_disk = tx.value(
-            "SELECT path FROM disk_kept WHERE image = ? ORDER BY path, node LIMIT 1", (self.image,)
-        )
-        if retained_disk is not None:
-            raise InUse(
-                "image-in-use",
-                f"cannot delete image {row.name}: the retained disk {retained_disk} is a linked clone of it",
-                hint="girginosvm storage disk list shows retained disks; storage disk delete deletes one",
-            )
-        _require_not_in_drive(tx, row)
-        tx.execute("DELETE FROM image WHERE id = ?", (self.image,))
+        if obstacle := removals.find_obstacle(tx, tx.holdings, "image", self.image):
+            detail = phrase("cannot delete image {name}: {reason}", name=row.name, reason=obstacle.reason)
+            raise InUse("image-in-use", detail, hint=obstacle.hint)
         tx.execute(
             "INSERT INTO image_gone SELECT image, node, ? FROM image_copy WHERE image = ?", (row.format, self.image)
         )
         # A failed download has left a part of the file, but no row of a copy.
         tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (self.image, row.node, row.format))
-        tx.execute("DELETE FROM image_copy WHERE image = ?", (self.image,))
-        nodes.delete_report_numbers(tx, f"image {self.image}")
+        removals.delete(tx, "image", self.image)
         operations.overtake(tx, self.image, "the image was deleted")
         tx.event("image.deleted", "image", self.image, event_text("image.deleted", name=row.name))
         return {"image": self.image}

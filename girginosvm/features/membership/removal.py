@@ -8,7 +8,6 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import encode_message
-from girginosvm.features.center import service as centers
 from girginosvm.features.membership import legacy, service
 from girginosvm.features.membership.removal_preview import check_removable
 from girginosvm.features.membership.responses import RemovalResult
@@ -40,10 +39,9 @@ class RemoveMember(Command, frozen=True, kw_only=True):
     )
 
     def apply(self, tx: Tx) -> RemovalResult:
-        name = check_removable(tx, self.member, lost=self.lost)
+        name = check_removable(tx, tx.holdings, self.member, lost=self.lost)
         vms = nodes.vm_names_on(tx, self.member)
         nodes.delete_node(tx, self.member)
-        centers.delete_node(tx, self.member)
         if service.membership_of(tx, self.member) == "member":
             service.remove_member(tx, self.member, name, tx.reason)
         text = event_text("membership.removed.lost" if vms else "membership.removed", name=name, names=", ".join(vms))

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Set
+from collections.abc import Callable, Iterable, Set
 from typing import Final
 
 import msgspec
 
 from girginosvm.core.errors import InUse, NotFound, Problem, SafetyCheckFailed
+from girginosvm.core.holdings import Holding
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center import service as centers
 from girginosvm.features.membership.cluster_view import ClusterView, has_majority
 from girginosvm.features.membership.records import find_former_member, find_member
 from girginosvm.features.membership.responses import LostVm
-from girginosvm.features.node import service as nodes
 from girginosvm.features.node.records import find_node
+from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -49,7 +51,7 @@ def removed_name(db: Reader | Tx, member: str) -> tuple[str, bool]:
     return former.name, True
 
 
-def check_removable(db: Reader | Tx, member: str, *, lost: bool) -> str:
+def check_removable(db: Reader | Tx, holdings: Iterable[Holding], member: str, *, lost: bool) -> str:
     """Return the name of a member that may be removed, or of a lost one whose data may be deleted; else raises the
     problem.
 
@@ -58,14 +60,9 @@ def check_removable(db: Reader | Tx, member: str, *, lost: bool) -> str:
     name, is_former = removed_name(db, member)
     if not is_former and not db.one("SELECT 1 FROM member WHERE id <> ? LIMIT 1", (member,)):
         raise SafetyCheckFailed("last-member", f"cannot remove node {name}: it is the only node of the cluster")
-    vms = nodes.vm_names_on(db, member)
-    if vms and not lost:
-        raise InUse(
-            "node-has-machines",
-            f"cannot remove node {name}: it has {format_vm_count(vms)}: {format_names(vms)}",
-            hint="move these VMs away first (girginosvm node maintenance on NODE), or delete them; use --lost only if "
-            "the host is switched off for good: it removes them, too",
-        )
+    if not lost and (obstacle := removals.find_obstacle(db, holdings, "node", member)):
+        detail = phrase("cannot remove node {name}: {reason}", name=name, reason=obstacle.reason)
+        raise InUse("node-has-machines", detail, hint=obstacle.hint)
     return name
 
 

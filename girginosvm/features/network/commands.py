@@ -8,11 +8,13 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import creation, legacy
 from girginosvm.features.network.definition import define_network, invalid, with_single_addresses
 from girginosvm.features.network.overlaps import require_no_overlap
 from girginosvm.features.network.records import Network, find_network, get_network
 from girginosvm.features.node import service as nodes
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -209,13 +211,10 @@ class RemoveNetwork(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         network = get_network(tx, self.network)
-        if used := tx.value("SELECT count(*) FROM vm_nic WHERE network = ?", (self.network,)):
-            raise InUse(
-                "network-in-use",
-                f"cannot delete network {network.name}: VMs use it (interfaces: {used})",
-                hint=f"girginosvm vm list --filter network={network.name} shows the VMs",
-            )
-        tx.execute("DELETE FROM network WHERE id = ?", (self.network,))
+        if obstacle := removals.find_obstacle(tx, tx.holdings, "network", self.network):
+            detail = phrase("cannot delete network {name}: {reason}", name=network.name, reason=obstacle.reason)
+            raise InUse("network-in-use", detail, hint=obstacle.hint)
+        removals.delete(tx, "network", self.network)
         tx.event("network.removed", "network", self.network, event_text("network.removed", name=network.name))
         return {"network": self.network}
 

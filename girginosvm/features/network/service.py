@@ -91,12 +91,6 @@ def nodes_without(db: Database, networks: Iterable[str]) -> dict[str, tuple[str,
     return {node: ("network-unavailable", reason) for node, reason in reasons.items()}
 
 
-@since(level=2)
-def delete_networks_of(tx: Tx, node: str) -> None:
-    """Delete the networks that only a removed node had. If it joins again, it brings them along under its new id."""
-    tx.execute("DELETE FROM network WHERE node = ? AND id NOT IN (SELECT network FROM vm_nic)", (node,))
-
-
 def network_problems(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:
     """Return the networks that a node cannot set up, by name, with the reason."""
     sql = "SELECT name, problem FROM network_problem p JOIN network ON network.id = network WHERE p.node = ?"

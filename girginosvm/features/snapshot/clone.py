@@ -9,7 +9,6 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
@@ -143,7 +142,6 @@ class CloneVm(Command, frozen=True, kw_only=True):
             rows.insert_nic(
                 tx, Nic(vm=clone, n=number, network=nic.network, mac=lease.mac, address=lease.address, tap=tap)
             )
-        firewalls.copy_policy(tx, self.vm, clone)
         kept = VmOptions(limits=options.limits, plan=options.plan, secure_boot=options.secure_boot, tpm=options.tpm)
         store_options(tx, clone, kept)
         pinnings.book(tx, clone, source.node, demand)

@@ -7,6 +7,7 @@ from girginosvm.core.errors import Conflict, FieldError, InUse, Invalid, NotFoun
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host import pool_paths
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.storage import legacy
@@ -19,6 +20,7 @@ from girginosvm.features.storage.records import (
     find_retained_disk_at,
 )
 from girginosvm.features.storage.service import get_pool
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -142,19 +144,10 @@ class RemovePool(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_pool(tx, self.pool)
-        used = tx.value("SELECT count(*) FROM vm_disk WHERE pool = ?", (self.pool,))
-        if used:
-            raise InUse("pool-in-use", f"cannot remove storage pool {row.name}: disks of VMs are in it ({used})")
-        retained = tx.value("SELECT count(*) FROM disk_kept WHERE pool = ?", (self.pool,))
-        if retained:
-            raise InUse(
-                "pool-in-use",
-                f"cannot remove storage pool {row.name}: retained disks are in it ({retained})",
-                hint="girginosvm storage disk list shows them; storage disk delete deletes one",
-            )
-        tx.execute("DELETE FROM pool WHERE id = ?", (self.pool,))
-        tx.execute("DELETE FROM pool_found WHERE pool = ?", (self.pool,))
-        nodes.delete_report_numbers(tx, f"pool {self.pool}")
+        if obstacle := removals.find_obstacle(tx, tx.holdings, "pool", self.pool):
+            detail = phrase("cannot remove storage pool {name}: {reason}", name=row.name, reason=obstacle.reason)
+            raise InUse("pool-in-use", detail, hint=obstacle.hint)
+        removals.delete(tx, "pool", self.pool)
         tx.event("pool.removed", "pool", self.pool, event_text("pool.removed", name=row.name))
         return {"pool": self.pool}
 

@@ -24,10 +24,10 @@ from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, ReportTargetReady
-from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.snapshot.clone import CloneVm
-from girginosvm.features.storage.commands import AddPool
+from girginosvm.features.storage.commands import AddPool, RemovePool
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.reports import ReportVm
 from girginosvm.state.row_copies import BroughtRow
@@ -133,6 +133,18 @@ def test_rows_follow_their_vm_to_another_node(cluster: Engine) -> None:
     cluster.run(ReportTargetReady(vm=web, node=OTHER, generation=1, port=49152), node=OTHER)
     cluster.run(CompleteMigration(vm=web, node=NODE, generation=1))
     assert notes(cluster, "text, node") == [("db", NODE), ("web", OTHER)]
+
+
+def test_row_blocks_the_removal_of_its_pool_and_is_deleted_with_its_network(cluster: Engine) -> None:
+    web = noted_vm(cluster, "web")
+    pool = cluster.run(AddPool(name="spare", path="/srv/spare"))["pool"]
+    network = cluster.run(AddNetwork(name="lan", bridge="br0", cidr="10.9.0.0/24"))["network"]
+    cluster.run(AddNote(vm=web, text="move it", pool=pool, network=network))
+    with pytest.raises(InUse, match="storage pool spare: these notes are about it: move it"):
+        cluster.run(RemovePool(pool=pool))
+    cluster.run(RemoveNetwork(network=network))
+    assert notes(cluster) == [("web",)]
+    cluster.run(RemovePool(pool=pool))
 
 
 def test_row_can_block_the_deletion_of_its_vm(new_cluster: NewCluster) -> None:

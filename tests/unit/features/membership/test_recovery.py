@@ -88,7 +88,7 @@ def test_lost_member_is_removed_and_its_vms_stay(recovered: Engine) -> None:
 
 def test_data_of_lost_member_is_deleted_by_its_removal(recovered: Engine) -> None:
     assert service.resolve(recovered.reader, "m2") == SECOND
-    with pytest.raises(InUse, match="node m2: it has 1 VM: shop"):
+    with pytest.raises(InUse, match="node m2: it has these VMs: shop"):
         recovered.run(RemoveMember(member=SECOND))
     assert recovered.run(RemoveMember(member=SECOND, lost=True)) == {"member": SECOND, "name": "m2", "lost": ["shop"]}
     assert list_vms(recovered) == []

@@ -15,6 +15,7 @@ from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.membership.commands import DrainMember
 from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import Engine
@@ -72,7 +73,9 @@ def test_removal_impact_lists_retained_disks(two: Engine) -> None:
     [(SECOND, False, InUse), (SECOND, True, None), (FIRST, False, None), ("x", True, NotFound)],
 )
 def test_preview_of_removal_agrees_with_removal(two: Engine, node: str, lost: bool, problem: Any) -> None:
-    text = removal_preview.error_text(lambda: removal_preview.check_removable(two.reader, node, lost=lost))
+    text = removal_preview.error_text(
+        lambda: removal_preview.check_removable(two.reader, REGISTRY.holdings, node, lost=lost)
+    )
     assert bool(text) == bool(problem)
     if problem is None:
         two.run(RemoveMember(member=node, lost=lost))
@@ -87,7 +90,7 @@ def test_check_removable_refuses_last_member(engine: Engine) -> None:
     engine.furnish()
     add_member(engine, FIRST, "m1")
     with pytest.raises(SafetyCheckFailed):
-        removal_preview.check_removable(engine.reader, FIRST, lost=True)
+        removal_preview.check_removable(engine.reader, REGISTRY.holdings, FIRST, lost=True)
 
 
 @pytest.mark.parametrize(

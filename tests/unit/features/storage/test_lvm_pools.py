@@ -14,6 +14,7 @@ from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.storage.queries import ListPools
 from girginosvm.features.storage.reconciler import StorageReconciler
 from girginosvm.features.storage.service import pool_directories
+from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.node_records import add_pool, create_vm, find_pool
@@ -91,4 +92,5 @@ def test_vm_gets_a_raw_copy_of_its_image(engine: Engine, thin_pool: str, pool: s
     vm: dict[str, Any] = create_vm(engine, "web", image=image, pool=find_pool(engine, "fast"), disk_gb=2)
     (disk,) = engine.rows("SELECT path, format, full_copy, size_bytes FROM vm_disk")
     assert disk == {"path": f"/dev/vg0/{vm['vm']}-0", "format": "raw", "full_copy": 1, "size_bytes": 2 * GIB}
+    engine.run(ReportVm(vm=vm["vm"], node=NODE, state="running", observed_generation=1))
     engine.run(RemoveImage(image=image))  # nothing needs it any more

@@ -18,7 +18,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Feature, Registry, SchemaChange
-from girginosvm.core.texts import messages
+from girginosvm.core.texts import messages, sentence_parser
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.features.event.queries import ListEvents
 from girginosvm.features.membership.commands import ReportMember
@@ -107,7 +107,7 @@ def restore_registrations() -> Iterator[None]:
     for registered, before in saved:
         registered.clear()
         registered.update(before)
-    messages._patterns.cache_clear()
+    sentence_parser._patterns.cache_clear()
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ import msgspec
 from girginosvm.core.errors import InUse, NotFound, Problem, SafetyCheckFailed
 from girginosvm.core.holdings import Holding
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.center import service as centers
 from girginosvm.features.membership.cluster_view import ClusterView, has_majority
 from girginosvm.features.membership.records import find_former_member, find_member
 from girginosvm.features.membership.responses import LostVm
@@ -95,7 +94,7 @@ def removal_impact(reader: Reader, member: str, *, is_current: bool = True) -> R
         (member, member),
     )
     return RemovalImpact(
-        center=centers.get_center(reader, member).public_url,
+        center=reader.value("SELECT public_url FROM center WHERE node = ?", (member,)) or "",
         disks=reader.column("SELECT path FROM disk_kept WHERE node = ? ORDER BY path", (member,)),
         images=images,
         machines=[LostVm(row.name, row.state or "building", row.addresses.split(), is_current) for row in vms],

@@ -31,7 +31,7 @@ def _get_vm_with_agent(tx: Tx, vm: str) -> Vm:
 
 
 class AddSshKeysTask(tasks.Task, frozen=True, kw_only=True):
-    """Keys that the user has already are not added twice."""
+    """Adds SSH keys for a user through the guest agent. Keys that the user has already are not added twice."""
 
     kind = "vm.ssh-key"
 
@@ -72,7 +72,7 @@ class AddSshKeys(Command, frozen=True, kw_only=True):
 
 
 class SetPasswordTask(tasks.Task, frozen=True, kw_only=True):
-    """``password`` is encrypted."""
+    """Sets the password of a user through the guest agent. ``password`` is encrypted."""
 
     kind = "vm.password"
 

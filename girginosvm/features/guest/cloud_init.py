@@ -34,7 +34,7 @@ class UserData(msgspec.Struct, frozen=True):
 
 
 def find_draft(db: Reader | Tx, vm: str) -> str | None:
-    """The encrypted draft of a VM."""
+    """Return the encrypted user-data that is stored for the next rebuild of a VM, or None."""
     draft: str | None = db.value("SELECT user_data FROM user_data_draft WHERE vm = ?", (vm,))
     return draft
 

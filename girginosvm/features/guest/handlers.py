@@ -44,7 +44,7 @@ async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
     base = str(work.node.image_path(file_name(task.image, task.image_format)))
     path = work.node.host_path(task.path)
     disk = replace(work.vm.disk(0), path=path, size_bytes=task.size_bytes, base=base, base_format=task.image_format)
-    await work.node.host.volumes.remove(path)  # a rebuild that has failed may have left one from another image
+    await work.node.host.volumes.remove(path)  # a rebuild that has failed may have left a disk from another image
     await work.steps.run(work.vm, plans.EnsureVolume(disk))
     await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
 

@@ -1,6 +1,6 @@
 """The command that lets cloud-init write the network settings of a guest again.
 
-It uses no guest agent: guests of the RHEL family forbid it to write files.
+It does not use the guest agent, because guests of the RHEL family forbid the agent to write files.
 """
 
 from typing import Annotated
@@ -19,7 +19,10 @@ from girginosvm.state.tx import Tx
 
 
 class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
-    """Its handler only creates the snapshot."""
+    """Reboots a guest with a new seed, so that cloud-init writes its network settings again.
+
+    The handler only creates the optional snapshot. The reconciler does the rest when the task has ended.
+    """
 
     kind = "vm.network-reset"
     pauses_guest = True

@@ -24,7 +24,7 @@ from girginosvm.state.tx import Tx
 
 
 class RebuildTask(tasks.Task, frozen=True, kw_only=True):
-    """Create the disk at ``path``, and power the VM off."""
+    """Creates a new first disk at ``path``, and powers the VM off. The new disk then replaces the old one."""
 
     kind = "vm.rebuild"
 

@@ -40,7 +40,7 @@ class VmChanged(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
-    """New limits or another ISO image. They are stored when the running VM has them."""
+    """Gives a running VM new limits or another ISO image. The options are stored only when the VM has them."""
 
     kind = "vm.set"
 
@@ -118,7 +118,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     ] = None
 
     def changes(self) -> list[str]:
-        """The names of the given settings."""
+        """Return the names of the settings that the request gives."""
         return [name for name in self.__struct_fields__ if name != "vm" and getattr(self, name) is not None]
 
     def validate(self) -> None:
@@ -158,7 +158,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         return VmChanged(self.vm, needs_restart or needed_restart, operation)
 
     def _size(self, tx: Tx, row: Vm, plan: Plan | None, options: VmOptions) -> dict[str, Any]:
-        """The new columns of the VM."""
+        """Check the requested size and firmware, and return them as columns of the VM."""
         vcpu = self.vcpu or row.vcpu
         memory_bytes = self.memory_mb * MIB if self.memory_mb else row.memory_bytes
         if plan:
@@ -176,8 +176,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     def _change_while_off(
         self, tx: Tx, row: Vm, plan: Plan | None, before: VmOptions, options: VmOptions, memory_bytes: int
     ) -> bool:
-        """Book memory and cores, and check the firmware. Returns whether that is a change which no guest may outlive:
-        it would run on cores that belong to another VM by then."""
+        """Book memory and cores, and check the firmware. Returns whether dedicated cores, Secure Boot or TPM change.
+
+        Such a change is refused unless the VM is off: its guest would run on cores that belong to another VM by then.
+        """
         demand = plan.demand if plan else None
         changes_cores = self.plan is not None and bool(demand or find_pinning(tx, self.vm, row.node))
         changes_firmware = (options.secure_boot, options.tpm) != (before.secure_boot, before.tpm)

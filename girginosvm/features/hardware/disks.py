@@ -1,4 +1,7 @@
-"""Commands that add, enlarge and remove disks of a VM. Their space is booked at once, and released after a failure."""
+"""Commands that add, enlarge and remove disks of a VM.
+
+The space of a disk is booked with the request, and released if the work on the host fails.
+"""
 
 from typing import Annotated, Final
 
@@ -24,7 +27,7 @@ Number = Annotated[int, field("Number of the disk, as `vm show` has it; the firs
 
 
 def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Vm:
-    """Return a VM whose disks can be changed. ``what`` continues "the VM cannot"."""
+    """Return a VM whose disks can be changed. Otherwise ``what`` completes "the VM cannot ..." in the error."""
     row = tasks.get_own_vm(tx, vm)
     replicas.require_local_disks(tx, row, what)
     require_no_snapshots(tx, row, what)
@@ -40,7 +43,7 @@ def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
 
 
 class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
-    """Create the volume, and give it to a running guest."""
+    """Creates the volume of a new disk, and attaches it if the guest is running."""
 
     kind = "vm.disk-add"
 
@@ -99,7 +102,7 @@ class AddDisk(Command, frozen=True, kw_only=True):
 
 
 class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
-    """Enlarge the volume to the size in its row."""
+    """Enlarges the volume of a disk to the size that the disk's row has already."""
 
     kind = "vm.disk-resize"
 
@@ -149,7 +152,7 @@ class GrowDisk(Command, frozen=True, kw_only=True):
 
 
 class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
-    """Take a disk from a running guest. Only then it becomes a retained disk."""
+    """Detaches a disk from a running guest. The disk becomes a retained one only when that has succeeded."""
 
     kind = "vm.disk-remove"
 

@@ -40,7 +40,8 @@ async def _attach_disk(work: TaskContext, task: AttachDiskTask) -> None:
     except HostError as error:
         if error.code in TRANSIENT_ERRORS:
             raise
-        # An attempt before a crash may have attached it, and the guest may have written to it.
+        # The volume is removed only if no guest has it: an attempt before a crash may have attached it, and the guest
+        # may have written to it.
         domain = find_settled(await work.node.host.domains.observe(), work.vm.id)
         if domain is None or all(used.path != disk.path for used in domain.disks):
             await work.node.host.volumes.remove(disk.path)

@@ -26,7 +26,7 @@ def _delete_interface(tx: Tx, vm: str, mac: str) -> None:
 
 
 class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
-    """Wait for its filter, and give the interface to a running guest."""
+    """Waits until the bridge and the filter of a new interface are ready, and attaches it if the guest is running."""
 
     kind = "vm.nic-add"
 
@@ -81,7 +81,7 @@ class AddInterface(Command, frozen=True, kw_only=True):
 
 
 class DetachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
-    """Take an interface from a running guest. Only then its addresses are free."""
+    """Detaches an interface from a running guest. Its addresses are released only when that has succeeded."""
 
     kind = "vm.nic-remove"
 

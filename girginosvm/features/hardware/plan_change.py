@@ -1,4 +1,4 @@
-"""Gives a VM the cores of another plan, on its node and on that with the other copy of its disks."""
+"""Gives a VM the cores of another plan, on its own node and on the standby node of its replicated disks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from girginosvm.state.tx import Tx
 
 
 def rebook(tx: Tx, row: Vm, demand: Demand | None, memory_bytes: int) -> None:
-    """``row`` still has the old size. None: the VM shares the cores from now on."""
+    """Replace the dedicated cores of a VM by those that ``demand`` asks for.
+
+    ``row`` still has the old size. Without a demand, the VM uses the shared cores from now on.
+    """
     vm, node = row.id, row.node
     old = pinnings.find_pinning(tx, vm, node)
     new = pinnings.require_offer(tx, demand, vm, node) if demand else None

@@ -34,7 +34,11 @@ def supports_snapshots(tx: Tx, vm: str) -> bool:
 
 
 def _hardware(tx: Tx, vm: Vm) -> str:
-    """What the guest in saved memory has. With other addresses, its filter would block it."""
+    """Return a text that describes the hardware of a VM.
+
+    Saved memory fits only while that text stays the same. The text includes the addresses, because the filter would
+    block a guest that continues with other ones.
+    """
     nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm.id,))
     options = get_options(tx, vm.id)
     parts = (vm.vcpu, vm.memory_bytes, vm.firmware, options.iso, options.instance)
@@ -48,7 +52,10 @@ def _hardware(tx: Tx, vm: Vm) -> str:
 
 
 def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
-    """Saved memory moves with its VM, also to a node on which the guest in it cannot continue."""
+    """Raise Conflict ``cpu-incompatible`` if the guest in a snapshot's memory cannot continue on the VM's node.
+
+    That can happen because saved memory moves with its VM to any node.
+    """
     guest, host = processors.decode_guest(snapshot.processor), host_processor(tx, vm.node)
     if guest and host and (reason := lacks_to_continue(host, guest)):
         node = nodes.node_name(tx, vm.node)
@@ -64,7 +71,10 @@ def _record(tx: Tx, kind: str, vm: Vm, snapshot: str) -> None:
 
 
 class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
-    """``available_bytes``: what the pool can reserve for it. ``keep``: how many its schedule keeps."""
+    """Creates a snapshot of all disks of a VM, and of its memory if ``memory_path`` is set.
+
+    ``available_bytes`` is how much the pool can reserve for it. ``keep`` is how many snapshots its schedule keeps.
+    """
 
     kind = "vm.snapshot"
     pauses_guest = True
@@ -100,7 +110,10 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
 
 
 def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: bool = False) -> CreateSnapshotTask:
-    """Check everything, and change nothing. Without a name, the snapshot is named after the time."""
+    """Check that a VM can get a snapshot now, and return the task for it without starting it.
+
+    Without a name, the snapshot is named after the time.
+    """
     disks = disks_of(tx, vm.id)
     if not supports_snapshots(tx, vm.id) or len({disk.pool for disk in disks}) > 1:
         detail = f"VM {vm.name} cannot have snapshots: its disks must be unreplicated files in one storage pool"
@@ -158,7 +171,7 @@ class CreateSnapshot(Command, frozen=True, kw_only=True):
 
 
 class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
-    """The guest does not run again before the log has the end of this task."""
+    """Reverts a VM to a snapshot. The guest does not run again before the log has the end of this task."""
 
     kind = "vm.revert"
 
@@ -171,7 +184,7 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
         return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
-        """Some disks may have been reverted. Then the VM must not start by itself."""
+        """Keep the VM off after a failed revert, because some of its disks may have been reverted."""
         rows.next_generation(tx, vm.id, power="off")
 
 
@@ -209,7 +222,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
 
 
 class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
-    """``memory_paths`` has the file of each snapshot, by its id."""
+    """Deletes snapshots of a VM. ``memory_paths`` maps the ID of each to its memory file, or to an empty text."""
 
     kind = "vm.snapshot-delete"
 
@@ -217,7 +230,7 @@ class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, snapshots: list[StoredSnapshot]) -> "DeleteSnapshotsTask":
-        """The task for these rows."""
+        """Return the task that deletes these snapshots."""
         return cls(memory_paths={row.id: row.memory_path for row in snapshots})
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:

@@ -28,7 +28,10 @@ def _spec(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSp
 
 @contextlib.contextmanager
 def _explaining_full_pool(work: TaskContext, consequence: str) -> Iterator[None]:
-    """QEMU, libvirt and qemu-img report a full file system only in their texts."""
+    """Turn an error about a full file system into HostError ``disk-full``.
+
+    QEMU, libvirt and qemu-img report a full file system only in the texts of their errors.
+    """
     try:
         yield
     except HostError as error:
@@ -38,7 +41,7 @@ def _explaining_full_pool(work: TaskContext, consequence: str) -> Iterator[None]
 
 
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
-    """After a failure nothing of it is left."""
+    """Create a snapshot, and return its consistency and the space to book. After a failure nothing of it is left."""
     host, spec = work.node.host, _spec(work, task.id, task.memory_path)
     allocated = {volume.path: volume.allocated_bytes for volume in await host.volumes.observe(work.vm.disks[0].pool)}
     allocated_bytes = sum(min(disk.size_bytes, allocated.get(disk.path, 0)) for disk in work.vm.disks)

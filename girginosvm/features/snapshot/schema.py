@@ -5,8 +5,9 @@ from typing import Final
 from girginosvm.core.registry import SchemaChange
 
 CHANGES: Final = (
-    # ``booked_bytes``: the data that the disks had, which the snapshot keeps when the guest overwrites it. It is booked
-    # in ``pool`` on ``node``. ``hardware``: what saved memory depends on. ``schedule``: the one that has made it.
+    # ``booked_bytes`` is the size of the data that the disks had, which the snapshot keeps when the guest overwrites
+    # it. It is booked in ``pool`` on ``node``. ``hardware`` describes what saved memory depends on. ``schedule`` is the
+    # ID of the schedule that has made the snapshot.
     SchemaChange(
         1,
         """
@@ -28,6 +29,6 @@ END;
 """,
         level=2,
     ),
-    # The GuestProcessor of the guest in saved memory; empty without memory, or if it is not known.
+    # ``processor`` is the GuestProcessor of the guest in saved memory; empty without memory, or if it is not known.
     SchemaChange(2, "ALTER TABLE snapshot ADD COLUMN processor TEXT NOT NULL DEFAULT '';\n", level=3),
 )

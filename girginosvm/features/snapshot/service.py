@@ -1,4 +1,4 @@
-"""What other features use of snapshots."""
+"""Reads, inserts and moves the rows of snapshots, for this and for other features."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def get_snapshot(db: Reader | Tx, vm: str, name: str) -> StoredSnapshot:
 
 
 def require_no_snapshots(db: Reader | Tx, vm: Vm, what: str) -> None:
-    """Raise Conflict ``vm-has-snapshots``. ``what`` continues "the VM cannot"."""
+    """Raise Conflict ``vm-has-snapshots`` if a VM has any. ``what`` completes "the VM cannot ..." in the error."""
     if snapshots_of(db, vm.id):
         hint = f"delete each of them first: girginosvm vm snapshot rm {vm.name} --name NAME"
         raise Conflict("vm-has-snapshots", f"VM {vm.name} cannot {what} while it has snapshots", hint=hint)
 
 
 def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> None:
-    """Insert a snapshot. Its space is booked in the pool of the VM's disks."""
+    """Insert the row of a snapshot, and book the snapshot's space in the pool of the VM's disks."""
     pool = disks_of(tx, vm)[0].pool
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
 

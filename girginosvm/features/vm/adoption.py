@@ -64,7 +64,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
             detail = f"{name!r} is not a valid VM name; choose another one with --name"
             raise Invalid("name-invalid", detail, errors=(FieldError("/name", detail),)) from error
         check_name_free(tx, self.project, name)
-        generation = max(1, row.generation)  # a domain that this cluster has defined continues with its own
+        generation = max(1, row.generation)  # a domain that this cluster has defined keeps its generation
         insert_vm(
             tx,
             self.vm,
@@ -91,8 +91,11 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         return OperationStarted(self.vm, operation, row.node)
 
     def _find_unmanaged(self, tx: Tx) -> UnmanagedVm:
-        """The domain to adopt. When two hosts have it they share its disks, or one has a copy. Adopting the wrong one
-        would run the VM twice, so the user has to name the node."""
+        """Return the domain to adopt.
+
+        If two hosts have it, they share its disks or one has a copy. Adopting the wrong one would run the VM twice, so
+        the user has to name the node.
+        """
         rows = tx.load(UnmanagedVm, "SELECT * FROM vm_foreign WHERE id = ? ORDER BY node", (self.vm,))
         matches = [row for row in rows if self.node in ("", row.node)]
         if not matches:
@@ -142,8 +145,10 @@ class AdoptVm(Command, frozen=True, kw_only=True):
             )
 
     def _allocate_address(self, tx: Tx, row: UnmanagedVm, n: int, nic: ObservedNic) -> tuple[str, str]:
-        """Network and address of an interface that girginosvm created earlier. It needs both for its anti-spoofing
-        filter; other interfaces have none."""
+        """Lease the address of an interface that girginosvm created earlier, and return its network and address.
+
+        Such an interface needs both for its anti-spoofing filter. Other interfaces get neither.
+        """
         if not row.generation or nic.tap != tap_name(self.vm, n):
             return "", ""
         lease = networks.restore_lease(

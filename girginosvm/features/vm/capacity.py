@@ -1,4 +1,4 @@
-"""Checks that the node of a VM has the memory, processors and space for more of it."""
+"""Checks that the node of a VM has enough memory, processors and space to enlarge the VM."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from girginosvm.state.tx import Tx
 
 
 def require_space(tx: Tx, node: str, pool: str, size_bytes: int) -> int:
-    """Raise ResourceExhausted ``pool-full``. Returns what is available beyond ``size_bytes``."""
+    """Check that a pool has ``size_bytes`` available on a node, and return how much is available beyond that.
+
+    Raises ResourceExhausted ``pool-full`` otherwise.
+    """
     capacity = storage.pool_capacity(tx, pool)
     space = capacity.nodes.get(node)
     if space is None or space.problem or space.available_bytes < size_bytes:
@@ -24,7 +27,7 @@ def require_space(tx: Tx, node: str, pool: str, size_bytes: int) -> int:
 
 
 def require_capacity(tx: Tx, vm: Vm, *, memory_bytes: int, firmware: str) -> None:
-    """Raise the reason why the VM's node lacks so much more memory, or this firmware."""
+    """Raise an error unless the VM's node has ``memory_bytes`` of free memory and supports ``firmware``."""
     node = nodes.get_node(tx, vm.node)
     load = tx.one("SELECT memory_bytes FROM node_load WHERE node = ?", (vm.node,)) or {"memory_bytes": 0}
     taken_bytes = node.reserve_bytes + load["memory_bytes"] + idle_huge_bytes(tx).get(vm.node, 0)

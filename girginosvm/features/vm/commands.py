@@ -46,9 +46,10 @@ Tag = Annotated[
         pattern_help="letters, digits and _ . : -, beginning with a letter or digit, at most 40 characters",
     ),
 ]
-# May be a whole authorized_keys file. The log has single lines.
+# One value may be a whole authorized_keys file. The log has one key in each value.
 SshKey = Annotated[str, field("", pattern_help=KEY_HELP, pattern=KEY_PATTERN, max_length=64 * 1024)]
-# Limits of the encrypted text, which is a third longer than the plain one. Version 1 of the command has the lower one.
+# These limit the encrypted user-data, which is a third longer than the plain text. Version 1 of the command has the
+# lower limit.
 _MAX_USER_DATA_CHARS = 160 * 1024
 _MAX_USER_DATA_CHARS_V1 = 96 * 1024
 

@@ -15,8 +15,8 @@ from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.options import VmOptions
 from girginosvm.features.vm.records import StoredTask
 
-# Older requests to shut down or reboot are not carried out. Long enough for a host to boot or for a switch to be
-# replaced, and short enough that the user still expects the effect.
+# Requests to shut down or reboot that are older than this are not carried out. It is long enough for a host to boot or
+# for a switch to be replaced, and short enough that the user still expects the effect.
 REQUEST_TIMEOUT_MS: Final = 15 * 60 * 1000
 
 
@@ -48,7 +48,7 @@ class DesiredNic(msgspec.Struct, frozen=True):
     prefix: int = 0
     gateway: str = ""
     dns: tuple[str, ...] = ()
-    assigned6: str = ""  # its lease: an address or a /64
+    assigned6: str = ""  # the IPv6 lease of the interface: an address or a /64
     address6: str = ""  # what the guest configures, with its prefix length
     gateway6: str = ""
     slaac: bool = False
@@ -86,9 +86,9 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
     is_changeable: bool = True  # false at feature level 1
     task: StoredTask | None = None
-    memory_files: tuple[str, ...] = ()  # of its snapshots
+    memory_files: tuple[str, ...] = ()  # the files with the saved memory of its snapshots
     requested_ms: int = 0  # log time of the request for this generation; 0: it does not expire
-    # The node's last report, since it reports differences only.
+    # The fields below hold the node's last report, which it needs because it reports differences only.
     reported_state: str = ""
     reported_reason: str = ""
     reported_generation: int = 0
@@ -104,12 +104,12 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
         return next(disk for disk in self.disks if disk.number == number)
 
     def disk_serial(self, disk: DesiredDisk) -> str:
-        """What the guest sees in /dev/disk/by-id."""
+        """Return the serial number of a disk, which the guest sees in /dev/disk/by-id."""
         return f"{self.id[:8]}-{disk.number}"
 
     @property
     def seed_serial(self) -> str:
-        """It shows which seed a running guest has."""
+        """The serial number of the cloud-init seed, which shows whether a running guest has the current seed."""
         return f"{SEED_SERIAL}-{self.options.instance}" if self.options.instance else SEED_SERIAL
 
 
@@ -140,5 +140,8 @@ class ImportedNic(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def tap_name(vm: str, nic: int) -> str:
-    """``gvm`` and 11 hex digits of a hash: the same on every node and at every start, within IFNAMSIZ (15 bytes)."""
+    """Return the name of an interface's tap device: ``gvm`` and 11 hex digits of a hash.
+
+    The name is the same on every node and at every start, and fits into IFNAMSIZ (15 bytes).
+    """
     return "gvm" + hashlib.sha256(f"{vm}/{nic}".encode()).hexdigest()[:11]

@@ -1,4 +1,4 @@
-"""The hardware of a new VM from its request, plan and image: the same for `vm create` and its preview."""
+"""Derives the hardware of a new VM from its request, plan and image, both for `vm create` and for its preview."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _ISO_DISK_GB: Final = 32  # an ISO image does not say how much its system needs
 
 
 class NewHardware(msgspec.Struct, frozen=True, kw_only=True):
-    """``demand`` is None without dedicated cores."""
+    """The size, firmware and options that a new VM gets. ``demand`` is None unless it has dedicated cores."""
 
     vcpu: int
     memory_bytes: int
@@ -43,7 +43,7 @@ class NewHardware(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def new_hardware(db: Reader | Tx, request: CreateVm, image: Image) -> NewHardware:
-    """Raises Invalid if the request contradicts its plan or its image."""
+    """Return the hardware that a new VM gets. Raises Invalid if the request contradicts its plan or its image."""
     plan = get_plan(db, request.plan) if request.plan else None
     if plan:
         plan.require_size(
@@ -73,7 +73,7 @@ def new_hardware(db: Reader | Tx, request: CreateVm, image: Image) -> NewHardwar
 
 
 def placement_request(db: Reader | Tx, request: CreateVm, hardware: NewHardware, pool_name: str) -> PlacementRequest:
-    """What the VM needs of a node."""
+    """Return what a new VM needs of a node, as a request for placement."""
     needs = PlacementRequest(
         memory_bytes=hardware.memory_bytes,
         disk_bytes=hardware.disk_bytes,

@@ -10,8 +10,12 @@ from girginosvm.state.tx import Tx
 
 
 class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """``iso``: id of the image in its drive. ``instance``: how often cloud-init was told to run again; with
-    ``network_only``, the last time for the network only. ``plan``: the name of the plan that gave it its size."""
+    """The settings that few VMs have.
+
+    ``iso`` is the ID of the image in the VM's drive. ``instance`` counts how often cloud-init was told to run again;
+    ``network_only`` says that the last time was for the network only. ``plan`` names the plan that gave the VM its
+    size.
+    """
 
     limits: Limits = Limits()
     iso: str = ""

@@ -21,8 +21,11 @@ class VmLocation(msgspec.Struct, frozen=True):
 
 
 class OrphanDomain(msgspec.Struct, frozen=True):
-    """``domain`` is its name in libvirt. ``expected_node`` is the name of the node that the cluster has the VM on;
-    empty when the cluster does not know the VM, and the domain has girginosvm's metadata."""
+    """A domain that belongs to the cluster, but not on the host that has it.
+
+    ``domain`` is its name in libvirt. ``expected_node`` names the node that the cluster has the VM on; it is empty if
+    the domain has girginosvm's metadata, but the cluster does not know the VM.
+    """
 
     id: str
     domain: str
@@ -33,7 +36,10 @@ class OrphanDomain(msgspec.Struct, frozen=True):
 def find_orphans(
     domains: Iterable[ObservedDomain], locations: Mapping[str, VmLocation], node: str
 ) -> tuple[OrphanDomain, ...]:
-    """The orphans among the domains of ``node``, running ones first. ``locations`` has all VMs of the cluster."""
+    """Return the orphans among the domains of ``node``, running ones first.
+
+    ``locations`` has all VMs of the cluster.
+    """
     orphans = []
     for domain in domains:
         location = locations.get(domain.id)

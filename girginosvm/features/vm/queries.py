@@ -26,8 +26,8 @@ from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record, to_record
 
-# The public state of a VM, from its desired and its reported state. While its node is unresponsive (the parameter has
-# these nodes) it is the last reported state, because newer requests have not reached the node.
+# This expression gives the public state of a VM, from its desired and its reported state. Its parameter lists the
+# unresponsive nodes. Their VMs keep the last reported state, because newer requests have not reached them.
 _STATE: Final = """CASE
   WHEN found.generation > 0 AND found.state <> 'gone' AND vm.node IN (SELECT value FROM json_each(?)) THEN found.state
   WHEN vm.doomed <> '' THEN 'destroying'
@@ -207,7 +207,7 @@ def _vm_fields(row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
 
 
 def _pending(row: _ListedVm, overlay: _Overlay) -> Pending | None:
-    """The request that the VM's node has not carried out yet."""
+    """Return the request that the VM's node has not carried out yet, or None."""
     request = _request(row) if row.due else None
     if request is None:
         return None
@@ -222,7 +222,7 @@ def _pending(row: _ListedVm, overlay: _Overlay) -> Pending | None:
 
 
 def _request(row: _ListedVm) -> Any:
-    """The kind of the pending request. None when the guest is in the desired state already."""
+    """Return the kind of the pending request, or None if the guest is in the desired state already."""
     has_guest = row.observed_state in ("running", "paused")
     if row.deletion:
         return "destroy"
@@ -375,7 +375,7 @@ def _placement(reader: Reader, vm: str) -> Placement | None:
     row = reader.one(
         "SELECT placement.*, node.name FROM placement LEFT JOIN node ON node.id = placement.node WHERE vm = ?", (vm,)
     )
-    if row is None:  # created before placements were stored
+    if row is None:  # the VM was created before placements were stored
         return None
     stored_reasons = [PlacementReason(*reason) for reason in msgspec.json.decode(row["reasons"])]
     reasons = [

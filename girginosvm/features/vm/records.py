@@ -53,7 +53,7 @@ class Disk(Record, frozen=True, kw_only=True):
 
 
 class Nic(Record, frozen=True, kw_only=True):
-    """One network interface of a VM. That of an adopted VM has a ``bridge`` in place of a ``network``."""
+    """One network interface of a VM. An interface of an adopted VM has a ``bridge`` in place of a ``network``."""
 
     vm: str
     n: int

@@ -23,7 +23,10 @@ from girginosvm.state.tx import Tx
 def with_requirements(
     db: Reader | Tx, request: PlacementRequest, options: VmOptions, demand: Demand | None, vm: str = ""
 ) -> PlacementRequest:
-    """The request without the nodes that lack something. ``vm``: the id of an existing VM."""
+    """Return the request with all nodes excluded that lack the Secure Boot, TPM or dedicated cores that a VM needs.
+
+    ``vm`` is the ID of the VM, if it exists already.
+    """
     excluded, in_huge_pages = dict(request.excluded), set()
     if options.secure_boot or options.tpm:
         for node, capabilities in capabilities_by_node(db).items():
@@ -40,7 +43,7 @@ def with_requirements(
 def with_processor(
     db: Reader | Tx, request: PlacementRequest, settings: ProcessorSettings, guest: GuestProcessor | None = None
 ) -> PlacementRequest:
-    """The request without the nodes on which the VM cannot start, or ``guest`` cannot continue."""
+    """Return the request with all nodes excluded on which the VM cannot start, or ``guest`` cannot continue."""
     return msgspec.structs.replace(
         request, excluded=request.excluded | processors.unsuitable_nodes(db, settings, guest)
     )

@@ -1,4 +1,4 @@
-"""Writes the rows of VMs, their disks and their network interfaces. Other features change them only through this."""
+"""Writes the rows of VMs, their disks and their interfaces. Other features change them only through this module."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.records import Disk, Nic, Vm
 from girginosvm.state.tx import Tx
 
-# Columns of a VM for which nothing was requested yet, and optional ones.
+# A new VM gets these values in the columns that hold requests, and in the optional ones.
 _DEFAULTS = {
     "stop_mode": "",
     "stop_by_ms": 0,
@@ -101,7 +101,7 @@ def delete_disk(tx: Tx, vm: str, n: int) -> None:
 
 
 def release_disk(tx: Tx, vm: Vm, disk: Disk, *, purge: bool) -> None:
-    """Take a disk from a VM that no longer uses it. It is retained, or with ``purge`` deleted by its node."""
+    """Remove a disk from a VM that no longer uses it. The disk is retained, or with ``purge`` deleted by its node."""
     delete_disk(tx, vm.id, disk.n)
     retain_disk(tx, vm, disk)
     if purge:
@@ -109,7 +109,7 @@ def release_disk(tx: Tx, vm: Vm, disk: Disk, *, purge: bool) -> None:
 
 
 def retain_disk(tx: Tx, vm: Vm, disk: Disk) -> None:
-    """Add a disk of a VM to the retained ones."""
+    """Add a disk of a VM to the list of retained disks."""
     image = "" if disk.full_copy else disk.image
     storage.retain_disk(
         tx, vm.node, disk.path, pool=disk.pool, size_bytes=disk.size_bytes, image=image, vm_name=vm.name

@@ -92,9 +92,9 @@ END;
 """
         + _LOAD_TRIGGERS,
     ),
-    # For lists in order of name, and to find VMs by name without a project.
+    # This index serves lists in order of name, and finds a VM by its name without a project.
     SchemaChange(4, "CREATE INDEX vm_by_name ON vm (name, id);\n"),
-    # Why a VM was placed on its node, and anti-affinity groups.
+    # This stores why a VM was placed on its node, and its anti-affinity group.
     SchemaChange(
         5,
         """
@@ -131,8 +131,8 @@ DROP TABLE vm_disk_before;
         + _LOAD_TRIGGERS,
         level=2,
     ),
-    # VMs that move to another node. Until the move is complete, they need memory and space on both nodes. What remains
-    # on a node afterwards is in vm_leftover until it is deleted there.
+    # vm_migration has the VMs that move to another node. Until the move is complete, they need memory and space on both
+    # nodes. What remains on a node afterwards is in vm_leftover until it is deleted there.
     SchemaChange(
         8,
         """
@@ -163,7 +163,7 @@ END;
 """,
         level=2,
     ),
-    # VMs that return to a node after its maintenance.
+    # vm_home has the VMs that return to a node after its maintenance.
     SchemaChange(
         9,
         """

@@ -1,4 +1,4 @@
-"""What other features, and the commands of this one, use of VMs."""
+"""Looks up VMs and changes their desired state, for the commands of this and of other features."""
 
 import msgspec
 
@@ -35,7 +35,10 @@ def get_kept_vm(tx: Tx, vm: str) -> Vm:
 
 
 def _deletion_waits(tx: Tx, row: Vm) -> bool:
-    """The node has been unreachable since before the first request, so it cannot have deleted anything."""
+    """Return whether a VM's node has been unreachable since before the first request to delete the VM.
+
+    Such a node cannot have deleted anything yet.
+    """
     if not nodes.unreachable_name(tx, row.node):
         return False
     requested_ms = operations.first_request_ms(tx, row.id, "vm.destroy")
@@ -63,7 +66,7 @@ def require_not_migrating(tx: Tx, row: Vm) -> None:
 
 
 def request_change(tx: Tx, row: Vm, kind: str, **columns: str | int) -> OperationStarted:
-    """Change the desired state of a VM. The result names the node if it has to come back first."""
+    """Change the desired state of a VM. If its node is unreachable, the result names that node in ``waits_for``."""
     if tx.version > 1:
         require_not_migrating(tx, row)
     waits_for = nodes.unreachable_name(tx, row.node) if tx.version > 1 else ""
@@ -95,7 +98,10 @@ def skip_reboots(tx: Tx, vm: str) -> None:
 
 
 def disk_bytes(disk_gb: int, min_disk_gb: int) -> int:
-    """The size of the first disk. 0 means as large as the image needs. Raises Invalid ``disk-too-small``."""
+    """Return the size of a VM's first disk.
+
+    Raises Invalid ``disk-too-small`` if the image does not fit. A ``disk_gb`` of 0 means as large as the image needs.
+    """
     if disk_gb and disk_gb < min_disk_gb:
         detail = f"the disk is too small: the image needs at least {min_disk_gb} GiB, not {disk_gb}"
         raise Invalid("disk-too-small", detail, errors=(FieldError("/disk_gb", detail),))

@@ -1,10 +1,13 @@
-"""Checks user-data before it enters the log. There it is encrypted, and an error on the VM's node would be too late."""
+"""Checks user-data before it enters the log, where it is encrypted. An error on the VM's node would come too late."""
 
 from __future__ import annotations
 
 
 def normalize_user_data(encoded: str, *, has_keys: bool) -> str:
-    """Return the text that cloud-init gets. ``has_keys``: the VM has SSH keys beside it. Raises Invalid."""
+    """Check user-data, and return the text that cloud-init gets.
+
+    Raises Invalid. ``has_keys`` says that the VM has SSH keys apart from its user-data.
+    """
     from girginosvm.hypervisor import user_data  # slow to import, and most VMs have none
 
     text = user_data.normalize(encoded)

@@ -14,7 +14,8 @@ from girginosvm.features.vm.desired_state import DesiredNic
 
 
 def network_config(nics: tuple[DesiredNic, ...], name_servers: tuple[str, ...] = ()) -> str:
-    """The configuration as JSON, which is also YAML: static addresses where girginosvm assigns them, else DHCP.
+    """Return the network configuration as JSON, which is also YAML. Interfaces get static addresses where girginosvm
+    assigns them, and use DHCP otherwise.
 
     Networks without DNS servers of their own get the host's ``name_servers``. If the host has none either, the guest
     asks the gateway. On a NAT network that is the host, which can run a DNS server; elsewhere it is often a router with

@@ -21,17 +21,17 @@ _MIN_FREE_BYTES: Final = 64 * MIB
 
 
 class HostState(msgspec.Struct, frozen=True):
-    """What the host has, observed once for all VMs."""
+    """The domains, volumes, bridges and filters of the host, observed once for all VMs."""
 
     domains: dict[str, ObservedDomain]
     volumes: frozenset[str]
     bridges: frozenset[str]
     filtered_taps: frozenset[str]
-    full_pools: frozenset[str]  # without free space; checked for the disks of paused guests only
+    full_pools: frozenset[str]  # pools without free space; checked for the disks of paused guests only
 
 
 def pools_in_use(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
-    """The pools that the guest writes to, by path. A disk outside all pools counts with its directory."""
+    """Return the paths of the pools that a guest writes to. For a disk outside all pools that is its directory."""
     pools = {disk.path: disk.pool for disk in vm.disks}
     return {pools.get(disk.path) or os.path.dirname(disk.path) for disk in domain.disks if not disk.read_only}
 
@@ -41,7 +41,7 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
     domains = {domain.id: domain for domain in await host.domains.observe()}
     volumes: set[str] = set()
     replicated = {vm.id: [disk.path for disk in vm.disks if disk.is_replicated] for vm in vms}
-    for domain in domains.values():  # DRBD lets only the primary open a disk, so it need not be asked
+    for domain in domains.values():  # only the primary can open a DRBD disk, so a running guest proves that role
         paths = replicated.get(domain.id, ())
         if domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
             volumes.update(replicated.pop(domain.id, ()))
@@ -63,8 +63,10 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
 
 
 async def _full_pools(host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain]) -> frozenset[str]:
-    """The pools without free space that have disks of guests which a full disk has paused. Thick volumes have all
-    their space from the beginning."""
+    """Return the pools that are still full, among those of the guests that a disk error has paused.
+
+    Thick LVM pools are left out, because their volumes have all their space from the beginning.
+    """
     paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == "ioerror"]
     full = set()
     for pool in sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused))):

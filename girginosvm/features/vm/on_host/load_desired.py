@@ -61,7 +61,10 @@ def desired_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
 
 
 def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
-    """The VMs that move to the context's node, in order of id. Their disks have the paths that they had before."""
+    """Return the VMs that move to the context's node, in order of ID.
+
+    Their disks still have the paths on the source.
+    """
     return _load(reader, context, _ARRIVING)
 
 
@@ -126,7 +129,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
 
 
 def _extras(reader: Reader, context: NodeContext, condition: str, value: str) -> dict[str, dict[str, Any]]:
-    """The fields that are in other tables, by VM id."""
+    """Return, by VM ID, the fields of ``DesiredVm`` that come from tasks, options, snapshots, pinning and processor."""
 
     def rows_of(table: str) -> list[Row]:
         sql = f"SELECT part.* FROM vm JOIN {table} part ON part.vm = vm.id WHERE {condition} ORDER BY vm.id"
@@ -237,7 +240,10 @@ def _image_wait(row: _DiskWithImage) -> Message | None:
 
 @lru_cache(maxsize=256)
 def _prefix(cidr: str) -> int:
-    """The prefix length. Cached: there are few networks, and parsing one takes longer than the rest of an interface."""
+    """Return the prefix length of a network.
+
+    The result is cached: there are few networks, and parsing one takes longer than loading the rest of an interface.
+    """
     return ipaddress.IPv4Network(cidr).prefixlen if cidr else 0
 
 
@@ -263,8 +269,11 @@ def _nic(nic: Interface) -> DesiredNic:
 
 
 def moving_vms(reader: Reader, node: str) -> tuple[frozenset[str], frozenset[str]]:
-    """The ids of VMs that are leaving ``node`` or wait there until an old guest is removed, and of those of which the
-    node has something besides: because they arrive, or have left."""
+    """Return two sets of IDs of VMs that move from or to ``node``.
+
+    The first has the VMs that are leaving the node, or wait there until an old guest is removed. The second has those
+    of which the node holds a domain or disks because they are arriving or have left.
+    """
     leaving = reader.column(
         "SELECT vm FROM vm_migration WHERE source = ? AND state = 'copying' "
         "UNION SELECT vm FROM vm_leftover WHERE node = ? AND moved = ? ORDER BY vm",

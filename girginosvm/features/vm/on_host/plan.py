@@ -17,7 +17,7 @@ from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Nothing can be done until something changes, or until ``until_ms``."""
+    """Do nothing until something changes, or until ``until_ms``."""
 
     message: Message
     until_ms: int = 0
@@ -92,7 +92,7 @@ class RemoveFiles(msgspec.Struct, frozen=True):
 
 
 class Done(msgspec.Struct, frozen=True):
-    """The VM is as this generation describes it."""
+    """End a plan: the VM is as this generation describes it."""
 
 
 Step = (
@@ -141,7 +141,7 @@ class ObservedVm(msgspec.Struct, frozen=True):
 
 
 def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
-    """The steps that can be taken now, in order. The last one is always ``Done`` or a ``Wait``."""
+    """Return the steps that can be taken now, in order. The last one is always ``Done`` or a ``Wait``."""
     domain = observed.domain
     if power_off := urgent_power_off(desired, observed):
         return (power_off, Done())
@@ -154,7 +154,7 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     if pending := _pending_image(desired, observed):
         return (Wait(pending),)
     steps = _plan_files(desired, observed)
-    if pending := _pending_replica(desired, observed):  # what needs no disk is done meanwhile, for a faster failover
+    if pending := _pending_replica(desired, observed):  # defining the domain meanwhile makes a failover faster
         return (*steps, *(() if _has_guest(domain) else _plan_definition(desired, domain)), Wait(pending))
     if desired.power == "off":
         return (*steps, *_plan_stopped(desired, observed))
@@ -162,7 +162,10 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 
 
 def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
-    """The power-off that comes before every other step, since those may wait for a QEMU that does not answer."""
+    """Return the power-off that has to come before every other step, or None.
+
+    It comes first because the other steps may wait for a QEMU that does not answer.
+    """
     domain = observed.domain
     if domain is None or domain.generation > desired.generation:
         return None
@@ -185,7 +188,7 @@ def _forced_stop(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
 
 
 def _obstacle(desired: DesiredVm, domain: ObservedDomain) -> Message | None:
-    """The message of a VM whose domain cannot be changed now."""
+    """Return why a VM's domain cannot be changed now, or None if it can."""
     if domain.power is PowerState.UNKNOWN or is_hung(domain):
         return message("step.unreadable", why=domain.reason or "no state")
     if not domain.managed and not desired.adopted:
@@ -196,7 +199,7 @@ def _obstacle(desired: DesiredVm, domain: ObservedDomain) -> Message | None:
 
 
 def _pending_image(desired: DesiredVm, observed: ObservedVm) -> Message | None:
-    """The message of a new VM that waits until this node has the image of a disk."""
+    """Return the message for a new VM that waits until this node has one of its images, or None."""
     if desired.reported_generation:
         return None
     missing = [disk for disk in desired.disks if disk.path not in observed.volumes]
@@ -204,14 +207,17 @@ def _pending_image(desired: DesiredVm, observed: ObservedVm) -> Message | None:
 
 
 def _pending_replica(desired: DesiredVm, observed: ObservedVm) -> Message | None:
-    """The message of a VM that waits until this node may write to its replicated disks."""
+    """Return the message for a VM that waits until this node may write to its replicated disks, or None."""
     is_waiting = any(disk.is_replicated and disk.path not in observed.volumes for disk in desired.disks)
     return message("step.replica") if is_waiting and desired.power == "on" else None
 
 
 def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
-    """Create disks and seed. If a VM was ready before and a disk is missing now (its pool is not mounted, or the file
-    was deleted), the VM cannot start, but it can always be stopped."""
+    """Return the steps that create the disks and the seed of a VM.
+
+    If a VM was ready before and a disk is missing now (its pool is not mounted, or the file was deleted), the VM cannot
+    start, but it can always be stopped.
+    """
     missing = [disk for disk in desired.disks if disk.path not in observed.volumes and not disk.is_replicated]
     steps: list[Step] = []
     if not desired.reported_generation:
@@ -270,7 +276,10 @@ def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 
 
 def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
-    """What a running guest gets only at its next start: ``devices``, ``size`` (also firmware, CPU), or nothing."""
+    """Return what a running guest gets only at its next start.
+
+    That is ``devices``, ``size`` (which includes firmware and processor), or an empty text for nothing.
+    """
     if desired.adopted or domain is None or not _has_guest(domain):
         return ""
     serials = {desired.seed_serial, *map(desired.disk_serial, desired.disks)}
@@ -322,8 +331,10 @@ def _network_not_ready(desired: DesiredVm, observed: ObservedVm) -> Message | No
 
 
 def _reboot_is_due(desired: DesiredVm, domain: ObservedDomain | None) -> bool:
-    """Whether reboots are left to do. The domain's metadata has their count, too, so that a node that was killed before
-    its report does not repeat one."""
+    """Return whether a requested reboot has not been carried out yet.
+
+    The domain's metadata counts the reboots, too, so that a node that was killed before its report does not repeat one.
+    """
     reboots = max(desired.reported_reboots, domain.reboot_count if domain is not None else 0)
     return desired.reboot_requests > reboots
 
@@ -347,7 +358,7 @@ def _plan_shutdown(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
     elif is_expired and not desired.stop_deadline_ms:
         return (Expire(), Done())
     domain = observed.domain
-    # A paused guest does not react to the request.
+    # A paused guest does not react to a shutdown request, so it is resumed first.
     resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
     if resume and isinstance(resume[-1], Wait):
         return resume
@@ -372,13 +383,14 @@ def _plan_adopted(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     domain = observed.domain
     purged = desired.disks if desired.deletion == "purge" else ()
-    paths = tuple(disk.path for disk in purged if not disk.is_replicated)  # the others have their own reconciler
+    paths = tuple(disk.path for disk in purged if not disk.is_replicated)  # the replica reconciler deletes the others
     # The files may have been removed while the disks were still to be kept.
     if domain is None and observed.files_removed and not observed.volumes & set(paths):
         return (Done(),)
     steps: list[Step] = []
     if domain is not None:
-        # Deleted before its metadata was written. Without it the host's driver refuses to touch the domain.
+        # The VM is deleted before its metadata was written. Without that, the host's driver refuses to touch the
+        # domain.
         if desired.adopted and not domain.managed:
             steps.append(Adopt())
         if _has_guest(domain):

@@ -31,11 +31,12 @@ from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, Repor
 from girginosvm.features.vm.tasks import decode_task
 from girginosvm.features.work_queue import WorkQueue
 
-# A serial port writes a few MiB in this time at most.
+# Serial logs are checked for rotation at this interval, in which a serial port writes a few MiB at most.
 _LOG_ROTATION_MS: Final = 10_000
-# An incident is reported before it is repaired, so that the event log has both. Without a quorum this is the limit.
+# An incident is reported before it is repaired, so that the event log has both. Without a quorum the repair waits this
+# long for the report.
 _FIRST_REPORT_TIMEOUT_S: Final = 3.0
-# Seconds until a waiting VM is planned again: at most and at least.
+# A waiting VM is planned again after at most, and at least, so many seconds.
 _MAX_WAIT_S: Final = 5.0
 _MIN_WAIT_S: Final = 0.2
 _UNMANAGED: Final = "unmanaged"
@@ -43,7 +44,7 @@ _ENDS_GUEST: Final = (plans.Shutdown, plans.PowerOff, plans.Reboot, plans.Undefi
 
 
 class _LocalState(msgspec.Struct):
-    """What only this process knows about a VM. After a restart the steps behind it are repeated."""
+    """What only this process knows about a VM. A restart loses it, and the steps that it records are repeated."""
 
     shutdown_generation: int = 0  # the generation in which the guest was asked to shut down
     shutdown_sent_ms: int = 0  # when it was asked last
@@ -70,7 +71,7 @@ def _seed_inputs(vm: DesiredVm) -> object:
 
 
 class VmReconciler:
-    """Reads desired and observed state again in every round."""
+    """Reconciles the VMs of this node. Every round reads the desired and the observed state again."""
 
     name = "vm"
     watched_tables = (
@@ -98,7 +99,7 @@ class VmReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
-        active = queue.active()  # first: what is observed of these may be older than the end of their task
+        active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
         vms: tuple[DesiredVm, ...]
         vms, log_time_ms, (leaving, others) = await self._context.read(
             lambda reader: (
@@ -169,7 +170,7 @@ class VmReconciler:
                     self._context.log.info("serial.rotated", vm=vm.name)
 
     def _report_responsiveness(self, vm: DesiredVm, domain: ObservedDomain | None, queue: WorkQueue) -> None:
-        """Report that a VM has begun or ceased to hang, while other work on it keeps the usual reports back."""
+        """Report that a VM has begun or ceased to hang. This is for VMs whose usual reports wait for other work."""
         is_here = domain is not None and domain.reason != "migrated"
         if is_here and is_hung(domain) != (vm.reported_reason == NOT_RESPONDING):
             self._report_if_changed(vm, queue, build_report(vm, domain, node=self._context.node))
@@ -201,10 +202,11 @@ class VmReconciler:
         elif isinstance(state.cancellable_step, plans.EnsureVolume):
             is_outdated = bool(vm.deletion)  # a stopped VM still needs its disk
         else:
-            is_outdated = state.cancellable_step is not None and deadline_passed  # a power-off has passed at once
+            # The deadline of an immediate power-off has passed from the start.
+            is_outdated = state.cancellable_step is not None and deadline_passed
         if is_outdated:
             queue.cancel(vm.id)
-        # No event says that QEMU has begun to hang.
+        # The VM is checked again in any case, because no event says that QEMU has begun to hang.
         return _MAX_WAIT_S if stop_in_s is None or deadline_passed else max(_MIN_WAIT_S, min(stop_in_s, _MAX_WAIT_S))
 
     def _start_task(self, vm: DesiredVm, host: HostState, queue: WorkQueue) -> float | None:
@@ -265,7 +267,10 @@ class VmReconciler:
         )
 
     def _report_if_changed(self, vm: DesiredVm, queue: WorkQueue, report: ReportVm) -> None:
-        """Reports are tasks of their own, so that one that fails without a quorum does not keep a VM from starting."""
+        """Send a report if it contains anything new.
+
+        Reports are tasks of their own, so that one that fails without a quorum does not keep a VM from starting.
+        """
         state, subject = self._local_state(vm), f"{vm.id} report"
         if not has_changed(vm, report, state.step):
             state.step = report.step
@@ -366,7 +371,7 @@ class VmReconciler:
 
     @contextlib.contextmanager
     def _cancellable(self, state: _LocalState, step: plans.Step) -> Iterator[None]:
-        """Mark steps that may take long, and that can be cancelled halfway."""
+        """Mark a step as cancellable while it runs, if it may take long and can be interrupted halfway."""
         state.cancellable_step = step if isinstance(step, plans.EnsureVolume | plans.Shutdown | plans.Reboot) else None
         try:
             yield

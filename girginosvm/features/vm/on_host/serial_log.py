@@ -24,8 +24,10 @@ def rotated_path(log: Path) -> Path:
 
 
 def moved_path(log: Path) -> Path:
-    """The file with what the VM wrote on the node where it was before. It is older than all other files: libvirt's log
-    daemon uses ``.0`` to ``.2``."""
+    """Return the path of the file with what the VM wrote on its previous node.
+
+    Its suffix makes it the oldest file of the log: libvirt's log daemon uses ``.0`` to ``.2``.
+    """
     return log.with_name(log.name + ".9")
 
 
@@ -58,7 +60,7 @@ def remove_orphaned_logs(directory: Path, keep: Collection[str]) -> list[str]:
 
 
 def rotate(log: Path, *, max_bytes: int = MAX_BYTES) -> bool:
-    """Truncate a log that is larger than ``max_bytes``. Returns whether it was.
+    """Truncate a log that is larger than ``max_bytes``, and return whether it was truncated.
 
     The last ``max_bytes / 2`` bytes are first copied to ``<log>.1``, at the same offset. QEMU has the log open in
     append mode (open(2), O_APPEND), so it continues at the new end. What it writes between copy and truncation is lost.
@@ -124,7 +126,7 @@ class SerialReader:
         return True
 
     def _advance(self, file: BinaryIO) -> bool:
-        """Called at the end of ``file``. Returns whether there is more to read, in this file or in the next one."""
+        """Go on from the end of ``file``, and return whether there is more to read, in this file or in the next one."""
         status, offset = os.fstat(file.fileno()), file.tell()
         if status.st_size < offset:  # truncated: the copy has what was not read yet
             copy = rotated_path(self._log)

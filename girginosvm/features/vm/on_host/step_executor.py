@@ -17,12 +17,12 @@ from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.cloud_init import network_config
 
-# Copies share the host's disk, so more of them at once are not done sooner.
+# So many full copies of images run at once. They share the host's disk, so more of them would not be done sooner.
 _MAX_FULL_COPIES: Final = 2
 
 
 def disk_spec(vm: DesiredVm, disk: DesiredDisk) -> DiskSpec:
-    """The seed is ``vdb``, between the first disk and the others."""
+    """Describe a disk for libvirt. Its device name skips ``vdb``, which belongs to the cloud-init seed."""
     letter = chr(ord("b") + disk.number) if disk.number else "a"
     return DiskSpec(disk.path, disk.format, f"vd{letter}", serial=vm.disk_serial(disk))
 
@@ -120,7 +120,7 @@ class StepExecutor:
         )
 
     def domain_spec(self, vm: DesiredVm) -> DomainSpec:
-        """What libvirt needs to define the VM."""
+        """Return the specification from which libvirt defines a VM."""
         seed = DiskSpec(str(self._context.seed_path(vm.id)), "raw", "vdb", serial=vm.seed_serial, read_only=True)
         iso = vm.options.iso and str(self._context.image_path(images.file_name(vm.options.iso, "qcow2")))
         return DomainSpec(

@@ -29,7 +29,10 @@ class BatchStarted(msgspec.Struct, frozen=True):
 
 
 class BatchCommand(Command, frozen=True, kw_only=True):
-    """``single`` is the command for one VM, and ``kind`` that of its operation."""
+    """Base class of the commands for many VMs.
+
+    ``single`` is the command for one VM, and ``kind`` is the kind of that command's operation.
+    """
 
     single: ClassVar[Any]
     kind: ClassVar[str]
@@ -40,7 +43,7 @@ class BatchCommand(Command, frozen=True, kw_only=True):
     ]
 
     def for_vm(self, vm: str) -> Any:
-        """The command for one of the VMs."""
+        """Return the command for one of the VMs, with the options of the batch."""
         return self.single(vm=vm, **{name: getattr(self, name) for name in self.__struct_fields__ if name != "vms"})
 
     def validate(self) -> None:
@@ -62,7 +65,10 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         return BatchStarted(batch, accepted, len(vms) - accepted)
 
     def _start(self, tx: Tx, batch: str, number: int, vm: str) -> bool:
-        """Returns whether the request was accepted for this VM. A refused one changes nothing."""
+        """Apply the command to one VM, record the result, and return whether it was accepted.
+
+        A refused command changes nothing of its VM.
+        """
         found = tx.one("SELECT name FROM vm WHERE id = ?", (vm,))
         row = {"batch": batch, "n": number, "vm": vm, "name": found["name"] if found else vm}
         row |= dict.fromkeys(("operation", "node", "problem_code", "problem", "refusal"), "")

@@ -1,4 +1,7 @@
-"""The results of batches. The operation of a batch ends with that of its last VM, wherever that one is ended."""
+"""The table of the results of batches.
+
+Triggers end the operation of a batch with that of its last VM, whichever command ends that one.
+"""
 
 from typing import Final
 

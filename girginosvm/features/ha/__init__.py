@@ -40,7 +40,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("ha_node_policy", node=Delete()),
-        Holding("ha_vm", vm=Keep()),  # goes with the replicated disks
+        Holding("ha_vm", vm=Keep()),  # deleted with the replicated disks
         Holding("ha_decision", vm=Keep(), node=Keep()),
     ),
     schema_names={Policy: "HaPolicy"},

@@ -95,7 +95,11 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         return start_disk_copy(tx, row, kind="vm.replicate", pool=disks[0].pool)
 
     def _choose_standby(self, tx: Tx, row: Vm) -> str:
-        """A failover only boots the VM there, but the standby node is also the only target of a migration."""
+        """Choose the node for the second copy, and book the VM's dedicated cores there.
+
+        A failover only boots the VM there, but the standby node is also the only target of a migration. So its
+        processor must allow a live migration, unless ``failover_only`` is set.
+        """
         try:
             return choose_node(tx, row, target=self.target, live=not self.failover_only).node
         except Conflict as conflict:
@@ -105,7 +109,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             raise Conflict("cpu-incompatible", conflict.detail, hint=hint) from conflict
 
     def _add_copy(self, tx: Tx, row: Vm) -> OperationStarted:
-        """Replace a copy whose node was removed. The VM's node sends it everything."""
+        """Replace a copy whose node was removed from the cluster. The VM's node sends all data to the new copy."""
         second = self._choose_standby(tx, row)
         creation.replace_copy(tx, row, second)
         names = replicas.replica_names(tx, self.vm)
@@ -198,7 +202,11 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
 
 
 def _state_of_copy(tx: Tx, vm: str, node: str) -> str:
-    """A copy that has lost its connection calls itself up to date, even if the VM has written more since."""
+    """Return the state of the copy of a VM's disks on a node.
+
+    Its own report is not enough: a copy that has lost its connection calls itself up to date, even if the VM has
+    written more since.
+    """
     if tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0", (vm,)):
         return "outdated"
     found = tx.one("SELECT disk FROM replica_found WHERE vm = ? AND node = ?", (vm, node))

@@ -10,7 +10,8 @@ from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.replica.failover_policy import Policy
 
-# After an outage of the whole network, nodes and copies do not all reconnect at the same moment.
+# A failover waits at least this long: after an outage of the whole network, nodes and copies do not all reconnect at
+# the same moment.
 RECONNECT_MS: Final = 3000
 
 
@@ -45,14 +46,17 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 
 class Decision(msgspec.Struct, frozen=True):
-    """``wait``: the VM may still be running. ``hold``: something prevents a failover."""
+    """What happens to a VM, and why.
+
+    The action ``wait`` means that the VM may still be running, and ``hold`` that something prevents a failover.
+    """
 
     action: Literal["none", "wait", "hold", "failover"]
     reason: Message
 
 
 def decide(facts: FailoverFacts, policy: Policy) -> Decision:
-    """What happens to a VM now."""
+    """Decide whether the standby node takes a VM over now, has to wait, is prevented from it, or has nothing to do."""
     if facts.unreachable_ms is None:
         return Decision("none", message("ha.online", node=facts.node))
     if facts.connected and facts.standby_online and facts.running:

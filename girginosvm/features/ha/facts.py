@@ -56,8 +56,10 @@ def vms_of_unreachable_nodes(reader: Reader, standby: str) -> list[WatchedVm]:
 
 
 def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int = 0) -> FailoverFacts:
-    """The facts as far as they are reported; only the standby node knows its leases. ``taken_bytes``: memory there that
-    other VMs would get first."""
+    """Return the facts for a decision about a VM, as far as they are reported.
+
+    Only the standby node knows its leases. ``taken_bytes`` is the memory there that other VMs would get first.
+    """
     failed = db.all(
         "SELECT DISTINCT node FROM ha_decision WHERE action = 'failover' AND at_ms > ? AND node <> ? ORDER BY node",
         (now_ms - _RATE_WINDOW_MS, row.node_name),
@@ -86,7 +88,7 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
 
 
 def memory_taken_first(reader: Reader, node: str, standby: str) -> dict[str, int]:
-    """For each VM of ``node`` that ``standby`` would take over: the memory of those that it would start before."""
+    """Return, for each VM of ``node`` that ``standby`` would take over, the memory of those that start before it."""
     taken_bytes, result = 0, {}
     for row in reader.load(
         WatchedVm, VMS_SQL + " WHERE r.node = ? AND vm.node = ? ORDER BY priority DESC, vm.id", (standby, node)
@@ -98,7 +100,7 @@ def memory_taken_first(reader: Reader, node: str, standby: str) -> dict[str, int
 
 
 def recent_failovers(db: Reader | Tx, row: WatchedVm, now_ms: int) -> int:
-    """The failovers of a VM that count towards a hold."""
+    """Return the number of a VM's failovers that count towards a hold."""
     since_ms = max(now_ms - FLAP_WINDOW_MS, row.counted_from_ms)
     sql = "SELECT count(*) FROM ha_decision WHERE vm = ? AND action = 'failover' AND at_ms > ?"
     return int(db.value(sql, (row.id, since_ms)))

@@ -48,7 +48,7 @@ class DecideFailover(Command, frozen=True, kw_only=True):
     lease_left_ms: Annotated[int, field("How long its last grant counts; negative afterwards.", ge=-(2**48), le=2**48)]
 
     def facts(self, db: Reader | Tx, row: WatchedVm, now_ms: int) -> FailoverFacts:
-        """The facts of the database, with those of the standby node."""
+        """Return the facts of the database, updated with what the standby node says in this command."""
         return msgspec.structs.replace(
             load_facts(db, row, now_ms),
             standby_online=True,
@@ -112,7 +112,7 @@ def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:
 
 
 def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> OperationStarted:
-    """Give a VM to the node that has the other copy of its disks. ``kind`` is the operation's."""
+    """Give a VM to the node that has the other copy of its disks, and start an operation of this ``kind``."""
     vm, old = row.id, row.node
     cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
     row = get_vm(tx, vm)

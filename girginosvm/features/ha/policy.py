@@ -13,7 +13,7 @@ from girginosvm.state.versions import since
 
 
 def load_node_policy(db: Reader | Tx, node: str) -> Policy:
-    """What the settings of a node were when it last reported them."""
+    """Return the settings for failover that a node has last reported, or the defaults."""
     row = db.one("SELECT policy FROM ha_node_policy WHERE node = ?", (node,))
     return msgspec.json.decode(row["policy"], type=Policy) if row else Policy()
 
@@ -38,7 +38,7 @@ def disarm_after_recovery(tx: Tx) -> None:
 
 
 def change_vm(tx: Tx, vm: str, **columns: int) -> None:
-    """Change the settings of a VM."""
+    """Change the failover settings of a VM, which are columns of ``ha_vm``."""
     tx.execute("INSERT INTO ha_vm (vm) VALUES (?) ON CONFLICT DO NOTHING", (vm,))
     assignments = ", ".join(f"{name} = ?" for name in columns)
     tx.execute(f"UPDATE ha_vm SET {assignments} WHERE vm = ?", (*columns.values(), vm))

@@ -89,7 +89,7 @@ def _change_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings
     change_vm(tx, vm, **columns)
     row = load_vm(tx, vm)
     tx.event(kind, "vm", vm, event_text(kind, name=row.name, priority=row.priority))
-    return VmFailoverSettings(row.name, bool(row.paused), row.held_until_ms > tx.log_time_ms, row.priority)
+    return VmFailoverSettings(row.name, row.paused, row.held_until_ms > tx.log_time_ms, row.priority)
 
 
 @action(

@@ -56,7 +56,10 @@ def _time(at_ms: int) -> str:
 
 
 def _with_cause(reader: Reader, row: WatchedVm, reason: Message) -> Message:
-    """A VM without protection usually lacks its lease, unless its node has reported something else."""
+    """Replace the reason "no lease" by the problem that the VM's node has reported about its copy, if there is one.
+
+    A VM without protection usually lacks its lease, so that reason is only the default.
+    """
     sql = "SELECT problem FROM replica_found WHERE vm = ? AND node = ? AND problem <> ''"
     report = reader.one(sql, (row.id, row.node)) if reason.code == "ha.no-lease" else None
     return message("ha.problem", node=row.node_name, why=report["problem"]) if report else reason
@@ -209,7 +212,7 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
         row, policy = _load_vm(reader, self.vm), load_policy(reader)
         (item,) = _protections(reader, [row])
         facts = load_facts(reader, row, reader.log_time_ms)
-        if facts.protected:  # only the standby node knows; if the lease had ended, it would have taken over
+        if facts.protected:  # the standby node alone knows the lease, and would have taken over at its end
             facts = msgspec.structs.replace(facts, lease_left_ms=policy.stale_after_s * 1000)
         last = reader.load_one(StoredDecision, _DECISIONS + " WHERE vm = ? ORDER BY number DESC LIMIT 1", (self.vm,))
         return responses.Explanation(

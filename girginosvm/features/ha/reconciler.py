@@ -23,7 +23,10 @@ _RETRY_S: Final = 0.5
 
 
 class FailoverReconciler:
-    """VMs are decided one after the other, so that those with a higher priority get the memory."""
+    """Asks whether this node takes over the VMs of unreachable nodes, and reports its settings for failover.
+
+    VMs are decided one after the other, so that those with a higher priority get the memory.
+    """
 
     name = "ha"
     watched_tables = ("node_away", "replica_set", "replica_found", "ha_policy", "ha_vm")
@@ -80,7 +83,7 @@ class FailoverReconciler:
         return next_s
 
     def _predict(self, command: DecideFailover, policy: Policy, reader: Reader) -> tuple[Decision, bool]:
-        """The decision that the entry would get, and whether the log has it already."""
+        """Return the decision that applying ``command`` would make, and whether the log has that decision already."""
         row = load_vm(reader, command.vm)
         decision = decide(command.facts(reader, row, self._context.log_clock.now_ms(reader.log_time_ms)), policy)
         return decision, is_recorded(reader, row, decision)

@@ -18,7 +18,7 @@ _START_TIMEOUT_S: Final = 30
 
 
 class ChannelProcess:
-    """One end of the connection between source and target."""
+    """The process at one end of the connection between the source and the target of a migration."""
 
     def __init__(self, process: asyncio.subprocess.Process, port: int) -> None:
         self._process = process
@@ -28,7 +28,10 @@ class ChannelProcess:
     async def start(
         cls, context: NodeContext, *, peer: str, sockets: dict[str, str], host: str, port: int = 0
     ) -> ChannelProcess:
-        """Start it and wait until it listens. With ``port`` it connects to a target. Raises HostError."""
+        """Start the process and wait until it listens.
+
+        Raises HostError. With ``port`` it is the source's end, and connects to the target on that port.
+        """
         settings = ChannelSettings(
             parent=os.getpid(),
             ca=str(context.settings.path("pki", "ca.crt")),
@@ -62,11 +65,11 @@ class ChannelProcess:
 
     @property
     def is_running(self) -> bool:
-        """Whether it still carries data."""
+        """Whether the process is still running, and so can carry data."""
         return self._process.returncode is None
 
     async def stop(self) -> None:
-        """End it, and all connections with it."""
+        """Kill the process, which closes all its connections."""
         with contextlib.suppress(ProcessLookupError):
             self._process.kill()
         await self._process.wait()

@@ -1,4 +1,4 @@
-"""Where the disks of a VM are after a migration. All nodes must find the same paths."""
+"""Derives the paths of a VM's disks after a migration. All nodes must arrive at the same paths."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from girginosvm.state.tx import Tx
 
 
 class LeftoverDisk(msgspec.Struct, frozen=True):
-    """A disk that a VM has left behind. ``image``: the one that it needs as a linked clone, or empty."""
+    """A disk that a VM has left behind. ``image`` is the image that it needs as a linked clone, or empty."""
 
     path: str
     pool: str
@@ -36,13 +36,16 @@ class NewDisk(msgspec.Struct, frozen=True):
 
 
 def target_path(pool_path: str, vm: str, number: int, generation: int, disk_format: str) -> str:
-    """The path of a disk on the target. It has the generation in its name, so that no disk can have it already: neither
-    one that an earlier migration has left, nor the present disk on storage that both nodes share."""
+    """Return the path of a new disk in a pool.
+
+    Its name includes the generation, so that no disk can have it already: neither one that an earlier migration has
+    left, nor the present disk on storage that both nodes share.
+    """
     return disk_path(pool_path, f"{vm}-{number}-{generation}", disk_format)
 
 
 def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[NewDisk, ...]:
-    """The disks that a VM has after its migration, in order of number. ``generation`` is the present one.
+    """Return the disks that a VM has after its migration, in order of number. ``generation`` is the present one.
 
     Between nodes, a VM keeps its replicated disks. On one node, ordinary disks become replicated ones, or the reverse,
     or they move to another pool.
@@ -60,7 +63,10 @@ def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[N
 
 
 def new_memory_paths(db: Reader | Tx, migration: Migration, generation: int) -> dict[str, str]:
-    """The files with saved memory after a migration, by snapshot, the oldest first. Named like the disks."""
+    """Return the paths of the files with saved memory after a migration, by snapshot, the oldest first.
+
+    Their names include the generation for the same reason as in ``target_path``.
+    """
     vm, pool = migration.vm, storage.get_pool(db, migration.pool).path
     rows = (row for row in snapshots_of(db, vm) if row.memory_path)
     return {row.id: f"{pool}/{vm}-{row.id}-{generation + 1}.memory" for row in rows}

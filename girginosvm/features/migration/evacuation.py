@@ -16,7 +16,8 @@ from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-# Migrations from and to one node at a time. More of them share its network and disks, and each takes longer.
+# So many migrations run from and to one node at a time. More would share its network and disks, and each would take
+# longer.
 MAX_PARALLEL: Final = 2
 # If its last migration has failed, a VM is tried again after this time.
 RETRY_MS: Final = 10 * 60 * 1000
@@ -33,7 +34,7 @@ _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
 
 
 def is_evacuated(db: Reader | Tx, node: str) -> bool:
-    """Return whether the running VMs of a node move away."""
+    """Return whether a node is being evacuated, so that its running VMs have to move away."""
     return any(cordon.moves_vms for cordon in cordons_of(db, node))
 
 
@@ -84,7 +85,7 @@ class BringVmBack(Command, frozen=True, kw_only=True):
 
 
 def next_moves(reader: Reader, node: str) -> tuple[Command, ...]:
-    """The migrations that a node has to start now: away from it, or back to it."""
+    """Return the commands for the migrations that a node has to start now: away from it, or back to it."""
     running = reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,))
     free = max(0, MAX_PARALLEL - int(running))
     if is_evacuated(reader, node):
@@ -100,6 +101,6 @@ def next_moves(reader: Reader, node: str) -> tuple[Command, ...]:
 
 
 def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:
-    """The first ``count`` VMs. Those that no node can take come last, so that they do not hold up the others."""
+    """Return the ``count`` VMs to move next. Those that no node can take come last, so as not to hold up the others."""
     movable = list(islice((row for row in rows if has_target(reader, row, target=target)), count))
     return [*movable, *(row for row in rows if row not in movable)][:count]

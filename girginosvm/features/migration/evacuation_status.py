@@ -32,7 +32,7 @@ _UNMANAGED: Final = f"""SELECT * FROM vm_foreign WHERE node = ? AND state IN ('r
   AND NOT EXISTS (SELECT 1 FROM vm WHERE vm.id = vm_foreign.id) ORDER BY name, id LIMIT {_MAX_LISTED}"""
 # States in which a VM has no process on its host.
 _OFF: Final = ("", "stopped", "crashed", "gone")
-# Of all VMs, also of those beyond the listed ones.
+# This counts all VMs of a node, also those beyond the limit of the list.
 _COUNTS: Final = f"""SELECT count(*) AS remaining, ifnull(sum(ifnull(f.state, '') NOT IN {_OFF}), 0) AS running
   FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.node = ?"""
 
@@ -159,7 +159,7 @@ def _vm_here(planner: _Planner, row: _ListedVm, *, is_evacuated: bool) -> Evacua
 
 
 def _vm_elsewhere(planner: _Planner, row: _ListedVm, node: str, *, returns: bool) -> EvacuatedVm:
-    """A VM that arrives from another node, or will return. ``returns``: it may do so now."""
+    """Describe a VM that arrives from another node, or will return to ``node``. ``returns`` says that it may now."""
     place = row.place
     if row.target == node:
         return _evacuated_vm(row, "arriving", _Reason(detail=f"from {place}"), other_node=place)
@@ -203,7 +203,7 @@ class _Planner:
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
     def place(self, row: Vm, *, target: str = "") -> _Reason | None:
-        """Reserve a node for a running VM. Returns why it cannot move, if that is so."""
+        """Reserve a node for a running VM. Returns why the VM cannot move, or None if it can."""
         try:
             request = placement_request(self._reader, row, target=target or standby_of(self._reader, row))
         except Conflict as conflict:
@@ -248,7 +248,7 @@ def _no_node(candidates: tuple[CandidateResult, ...]) -> _Reason:
 
 
 def _recent_failure(reader: Reader, vm: str) -> _Reason | None:
-    """Why the last migration of a VM failed, as long as it is not tried again."""
+    """Return why the last migration of a VM failed, or None if it did not fail or the VM may be tried again."""
     last = reader.one(
         "SELECT state, problem_code, problem, finished_at_ms FROM operation WHERE subject_id = ? "
         "AND kind = 'vm.migrate' ORDER BY created_index DESC, id LIMIT 1",
@@ -261,7 +261,7 @@ def _recent_failure(reader: Reader, vm: str) -> _Reason | None:
 
 
 def _minutes_left(reader: Reader, rows: list[_ListedVm]) -> int | None:
-    """Estimate from the memory of the VMs and the time that the last migrations took for theirs."""
+    """Estimate the minutes that these VMs need to move, from their memory and the speed of the last migrations."""
     earlier = reader.all(
         "SELECT sum(memory_bytes) AS bytes, sum(finished_at_ms - o.created_at_ms) AS ms FROM (SELECT * FROM operation "
         "WHERE kind = 'vm.migrate' AND state = 'done' ORDER BY created_index DESC, id LIMIT 20) o "

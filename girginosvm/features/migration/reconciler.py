@@ -68,14 +68,14 @@ class MigrationReconciler:
         self._context = context
         self._step_executor = StepExecutor(context)
         self._listening: dict[str, ChannelProcess] = {}  # for VMs that arrive, by their id
-        self._log_receivers: dict[str, SerialLogReceiver] = {}  # likewise
-        self._prepared: dict[str, DesiredVm] = {}  # likewise
-        self._snapshot_receivers: dict[str, SnapshotReceiver] = {}  # likewise
+        self._log_receivers: dict[str, SerialLogReceiver] = {}  # for VMs that arrive, by their id
+        self._prepared: dict[str, DesiredVm] = {}  # VMs that this node is ready to receive, by their id
+        self._snapshot_receivers: dict[str, SnapshotReceiver] = {}  # for VMs that arrive, by their id
         self._source = MigrationSource(context, self._step_executor)
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
-        active = queue.active()  # first: the rows of these may be older than the end of their task
+        active = queue.active()  # read first: the rows of these VMs may be older than the end of their task
         state: _State = await self._context.read(self._load)
         arriving = {row.vm for row in state.incoming}
         for ended in self._prepared.keys() - arriving:
@@ -139,7 +139,10 @@ class MigrationReconciler:
     # As the target:
 
     def _with_new_disks(self, vm: DesiredVm, row: Migration, state: _State) -> DesiredVm:
-        """The VM with its disks on this node. A full copy of an image arrives as a whole."""
+        """Return the VM with the disks that it gets on this node.
+
+        A full copy of an image arrives as a whole, so such a disk does not need the image here.
+        """
         disks = []
         for disk, new in zip(vm.disks, state.disks[vm.id], strict=True):
             is_whole = disk.full_copy or new.format == "raw"
@@ -157,7 +160,7 @@ class MigrationReconciler:
         return msgspec.structs.replace(vm, disks=tuple(disks))
 
     async def _has_network(self, vm: DesiredVm) -> bool:
-        """Whether its bridges and filters exist, so that it has its network as soon as it continues here."""
+        """Return whether the bridges and filters of a VM exist, so that it has its network once it continues here."""
         host = self._context.host
         bridges = {bridge.name for bridge in await host.bridges.observe() if bridge.up}
         taps = current_taps((vm,), await host.filter.observe())
@@ -224,7 +227,7 @@ class MigrationReconciler:
     # Afterwards:
 
     def _delete_leftovers(self, rows: tuple[Leftover, ...], queue: WorkQueue, active: frozenset[str]) -> None:
-        """Start to delete each one, but not while this node may still create the disks of that VM."""
+        """Start to delete the leftovers of each VM, but not while this node may still create the disks of that VM."""
         for row in rows:
             subject, preparation = f"{row.vm} leftover", f"{row.vm} arrives"
             if queue.is_backing_off(preparation):

@@ -21,12 +21,12 @@ from girginosvm.features.vm.on_host import serial_log
 _BLOCK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4
 _READ_INTERVAL_S: Final = 0.5
-# The VM is paused meanwhile.
+# The wait for the last lines is short, because the VM is paused meanwhile.
 _LAST_LINES_TIMEOUT_S: Final = 2.0
 
 
 class SerialLogReceiver:
-    """Listens on the target. What arrives becomes the oldest file of the VM's log there."""
+    """Receives the serial console log on the target. What arrives becomes the oldest file of the VM's log there."""
 
     def __init__(self, socket: str, log: Path) -> None:
         self._socket = socket
@@ -64,7 +64,7 @@ def _create(path: Path) -> BinaryIO:
 
 
 class SerialLogSender:
-    """Sends the log from the source, from its creation on."""
+    """Sends the serial console log from the source. Sending begins when the object is created."""
 
     def __init__(self, socket: str, log: Path) -> None:
         self._has_left = asyncio.Event()
@@ -89,7 +89,7 @@ class SerialLogSender:
         reader, writer = await asyncio.open_unix_connection(socket)
         with contextlib.closing(writer), contextlib.closing(serial_log.read_all(log)) as lines:
             while True:
-                is_last = self._has_left.is_set()  # before reading: then nothing can follow
+                is_last = self._has_left.is_set()  # checked before reading, so that no line can follow
                 while block := await asyncio.to_thread(lines.read, _BLOCK_BYTES):
                     writer.write(len(block).to_bytes(_LENGTH_BYTES) + block)
                     await writer.drain()

@@ -18,7 +18,7 @@ from girginosvm.state.reader import Reader
 
 
 def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], mib_s: int = 0) -> SnapshotFiles:
-    """``vm`` has its disks on this node."""
+    """Describe the files that hold the snapshots of a VM. The disks of ``vm`` must have their paths on this node."""
     disks = tuple(
         VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
         for d in vm.disks
@@ -28,7 +28,10 @@ def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], m
 
 
 class SnapshotReceiver:
-    """Listens on the target, for one connection: later the guest's data is in the same files."""
+    """Receives the snapshots of a VM on the target.
+
+    It accepts only one connection, because later the guest's data is in the same files.
+    """
 
     def __init__(self, socket: str, driver: Snapshots, files: SnapshotFiles) -> None:
         self._socket, self._driver, self._files = socket, driver, files
@@ -36,7 +39,7 @@ class SnapshotReceiver:
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Listen. Raises HostError."""
+        """Listen on the socket for the source's connection. Raises HostError."""
         try:
             Path(self._socket).unlink(missing_ok=True)
             self._server = await asyncio.start_unix_server(self._accept, self._socket, limit=4 * MIB)
@@ -44,7 +47,7 @@ class SnapshotReceiver:
             raise HostError("channel-failed", f"cannot receive the snapshots: {error}") from error
 
     async def close(self) -> None:
-        """Stop listening. No file is created afterwards."""
+        """Stop listening and end a running transfer. No file is created after this has returned."""
         if self._server is not None:
             self._server.close()
         Path(self._socket).unlink(missing_ok=True)
@@ -66,7 +69,7 @@ class SnapshotReceiver:
 async def send_snapshots(
     socket: str, driver: Snapshots, files: SnapshotFiles, on_progress: Callable[[int], None]
 ) -> None:
-    """Return when the target has all of them on its disk. Raises HostError."""
+    """Send the snapshots of a VM, and return when the target has all of them on its disk. Raises HostError."""
     try:
         reader, writer = await asyncio.open_unix_connection(socket)
         with contextlib.closing(writer):

@@ -47,7 +47,7 @@ _INTERRUPTED: Final = HostError("live-migration-failed", "girginosvm or libvirt 
 
 
 class MigrationSource:
-    """Each method can be repeated after a crash."""
+    """Carries out migrations on the node that has the VM. Each method can be repeated after a crash."""
 
     def __init__(self, context: NodeContext, step_executor: StepExecutor) -> None:
         self._context = context
@@ -57,7 +57,11 @@ class MigrationSource:
         self._is_first_round = True
 
     def note_migrations(self, outgoing: tuple[Migration, ...]) -> None:
-        """Call in each round. What copies in the first one was begun by an earlier process."""
+        """Note which migrations have begun to copy.
+
+        The reconciler calls this in each round. A migration that is copying in the first round was begun by an earlier
+        process.
+        """
         copying = {(row.vm, row.generation) for row in outgoing if row.state == "copying"}
         self._begun = copying if self._is_first_round else self._begun & copying
         self._is_first_round = False
@@ -93,8 +97,11 @@ class MigrationSource:
         )
 
     async def cancel(self, row: Migration, stop_copying: Callable[[], None]) -> None:
-        """Let the copy of a cancelled migration fail. A hung QEMU cannot be told to, and its VM takes no request to
-        power off while it migrates. So that migration ends in the log first, and ``stop_copying`` is called then."""
+        """Make the copy of a cancelled migration fail.
+
+        A hung QEMU cannot be told to stop copying, and its VM takes no request to power off while it migrates. So such
+        a migration ends in the log first, and ``stop_copying`` is called afterwards.
+        """
         vm = row.vm
         if any(domain.id == vm and is_hung(domain) for domain in await self._context.host.domains.observe()):
             await end_migration(self._context, row, _CANCELLED)
@@ -139,7 +146,7 @@ class MigrationSource:
         )
 
     async def _uses(self, vm: str, disks: tuple[NewDisk, ...]) -> bool:
-        """Whether QEMU uses the new disks. The VM is paused then, and its old disks are equal."""
+        """Return whether QEMU has switched to the new disks. The VM is paused then, and its old disks equal the new."""
         new = {self._context.host_path(disk.path) for disk in disks}
         domain = find_settled(await self._context.host.domains.observe(), vm)
         return domain is not None and domain.power is PowerState.PAUSED and new <= {disk.path for disk in domain.disks}
@@ -197,7 +204,7 @@ class MigrationSource:
             raise host_shuts_down(self._context)
 
     async def _why_it_ended(self, vm: str, problem: Problem) -> Problem:
-        """The cause of a failed copy, which is not ``problem`` if this node has aborted it."""
+        """Return the cause of a failed copy: ``problem``, unless a cancellation or a host shutdown has aborted it."""
         if await self._is_cancelled(vm):
             return _CANCELLED
         return host_shuts_down(self._context) if self._context.host_shutdown.has_begun() else problem
@@ -256,8 +263,11 @@ class MigrationSource:
             await channel.stop()
 
     async def _send_until_left(self, spec: MigrationSpec) -> None:
-        """Return when the VM has left. libvirt then still closes its connection to the target, which takes half a
-        minute if the link has just failed. The paused VM does not wait for that."""
+        """Send the VM, and return as soon as it has left. libvirt then still closes its connection to the target, which
+        takes half a minute if the link has just failed.
+
+        The paused VM does not wait for that.
+        """
         await _until_first_ends(
             self._context.host.migrations.send(spec), self._wait_until_left(spec.vm, is_replicated=not spec.disks)
         )
@@ -289,7 +299,8 @@ class MigrationSource:
             with contextlib.suppress(HostError):
                 if await self._context.host.migrations.progress(vm) is None and await self._has_left(vm):
                     return
-            # The target could not use its copy. If that were noticed only at the end, the VM would have to boot again.
+            # Without the connection the target could not use its copy. If that were noticed only at the end, the VM
+            # would have to boot again.
             if is_replicated and not await is_in_sync(self._context, vm):
                 raise HostError("replica-not-ready", "the copies of its disks have lost their connection")
 
@@ -303,7 +314,7 @@ class MigrationSource:
 
 
 async def _until_first_ends(*coroutines: Coroutine[Any, Any, None]) -> None:
-    """Cancel the others then. Raises the error of the first one."""
+    """Run coroutines until the first one ends, and cancel the others. Raises the error of the first one, if any."""
     tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -36,8 +36,11 @@ from girginosvm.state.tx import Tx
 def placement_request(
     db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "", live: bool = True
 ) -> PlacementRequest:
-    """What the VM needs on another node. ``live``: its guest continues there, and does not only boot. Raises
-    Conflict ``migration-unsupported``."""
+    """Return what a VM needs on another node.
+
+    Raises Conflict ``migration-unsupported`` if it cannot move. ``live`` says that its guest has to continue there, and
+    does not only boot.
+    """
     disks = disks_of(db, row.id)
     if row.adopted or any(not disk.pool for disk in disks):
         raise Conflict(
@@ -66,7 +69,7 @@ def placement_request(
 
 
 def standby_of(db: Reader | Tx, row: Vm) -> str:
-    """The other node with a copy of the VM's disks, which is the only one that it can move to; empty without one."""
+    """Return the other node with a copy of a VM's disks, or an empty text. The VM can move to no other node."""
     return next((node for node in replicas.replica_nodes(db, row.id) if node != row.node), "")
 
 
@@ -94,7 +97,10 @@ def choose_node(tx: Tx, row: Vm, *, target: str = "", pool: str = "", live: bool
 def start_migration(
     tx: Tx, vm: str, *, target: str = "", pool: str = "", detect_zeroes: bool = False, bandwidth_mib_s: int = 0
 ) -> OperationStarted:
-    """Check everything, choose the target if it is empty, and reserve memory and space there."""
+    """Start the migration of a running VM, after all checks.
+
+    Without ``target`` the cluster chooses the node. Memory and space are reserved there.
+    """
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
     _require_running(tx, row)
@@ -140,9 +146,9 @@ def start_migration(
 def start_disk_copy(
     tx: Tx, row: Vm, *, kind: str, pool: str, detect_zeroes: bool = False, bandwidth_mib_s: int = 0
 ) -> OperationStarted:
-    """Let the VM's node copy its disks to other volumes there, and use those afterwards. ``kind`` is the operation's.
+    """Let the VM's node copy its disks to other volumes there, and use those afterwards.
 
-    The VM is running, or off. It can't be started or stopped meanwhile.
+    ``kind`` is the kind of the operation. The VM is running, or off. It can't be started or stopped meanwhile.
     """
     require_no_snapshots(tx, row, "be replicated" if kind == "vm.replicate" else "change its pool on the same node")
     if kind == "vm.replicate" and get_options(tx, row.id).iso:
@@ -169,7 +175,10 @@ def start_disk_copy(
 
 
 def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
-    """The node to which a VM with replicated disks can move."""
+    """Return the standby node, to which alone a VM with replicated disks can move.
+
+    Raises an error if the request names another node or a pool, or if the copy there is not up to date.
+    """
     others = [node for node in replicas.replica_nodes(tx, row.id) if node != row.node]
     found = (
         tx.load_one(ObservedCopy, "SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0]))
@@ -216,7 +225,7 @@ def _insert_migration(tx: Tx, row: Vm, **columns: str | int) -> None:
 
 
 def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
-    """The VM reaches the next generation with its new node or disks, which ends the operation."""
+    """Start the operation of a migration. It ends when the VM reaches the next generation on its new node or disks."""
     return operations.start(
         tx,
         kind=kind,

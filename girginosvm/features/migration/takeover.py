@@ -1,4 +1,4 @@
-"""What becomes of a migration, and of the guests that it may have left, when the standby node takes a VM over."""
+"""Ends the migration of a VM that its standby node takes over, and has the guests removed that it may have left."""
 
 from girginosvm.features.vm.records import LeftoverKind, Vm
 from girginosvm.state.tx import Tx

@@ -16,13 +16,16 @@ from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.features.node.capabilities import NodeCapabilities
 from girginosvm.features.node.messages import PlacementMessage
 
-# From this size on, a guest sees several NUMA nodes.
+# From this size on, a guest can be given several NUMA nodes.
 _GUEST_NUMA_VCPUS: Final = 8
 _GUEST_NUMA_BYTES: Final = 16 * GIB
 
 
 class Demand(msgspec.Struct, frozen=True):
-    """``layout`` is that of a VM which has one already; otherwise the node's settings decide."""
+    """The dedicated cores and the memory that a VM needs on a node.
+
+    ``layout`` is set for a VM that has a layout already. Otherwise the node's settings decide.
+    """
 
     vcpu: int
     memory_bytes: int
@@ -30,14 +33,14 @@ class Demand(msgspec.Struct, frozen=True):
 
 
 class Booking(msgspec.Struct, frozen=True):
-    """What another VM has on the node."""
+    """The dedicated cores and the memory that another VM has on the node."""
 
     pinning: Pinning
     memory_bytes: int
 
 
 class FreeResources(msgspec.Struct, frozen=True, kw_only=True):
-    """What is left of one NUMA node. ``memory_bytes`` is outside of huge pages."""
+    """The free cores, memory and huge pages of one NUMA node. ``memory_bytes`` does not include the huge pages."""
 
     numa_node: int
     cores: tuple[tuple[int, ...], ...]
@@ -51,7 +54,10 @@ class FreeResources(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def free_resources(node: NodeCapabilities, reserve_bytes: int, bookings: Sequence[Booking]) -> list[FreeResources]:
-    """For each NUMA node. The host keeps its first cores, and ``reserve_bytes`` of each NUMA node."""
+    """Return what is free on each NUMA node of a host.
+
+    The host keeps its first cores for itself, and ``reserve_bytes`` of each NUMA node.
+    """
     numa_nodes = node.host.numa_nodes
     reserved = sorted(core for numa in numa_nodes for core in numa.cores)[: node.reserve_cores]
     taken = {cpu for cpus in (*reserved, *(booking.pinning.cpus for booking in bookings)) for cpu in cpus}
@@ -71,8 +77,10 @@ def free_resources(node: NodeCapabilities, reserve_bytes: int, bookings: Sequenc
 
 
 def allocate(demand: Demand, node: NodeCapabilities, free: Sequence[FreeResources]) -> Pinning | PlacementMessage:
-    """The cores for a VM, or why it does not fit. It gets the fullest NUMA node that is large enough, so that the
-    others stay free for larger VMs."""
+    """Return the cores for a VM, or the reason why it does not fit.
+
+    The VM gets the fullest NUMA node that is large enough, so that the others stay free for larger VMs.
+    """
     in_huge_pages = demand.layout.huge_pages if demand.layout else 0 < node.huge_pages_from_bytes <= demand.memory_bytes
 
     def free_bytes(numa: FreeResources) -> int:
@@ -97,7 +105,7 @@ def allocate(demand: Demand, node: NodeCapabilities, free: Sequence[FreeResource
 def _layout(
     demand: Demand, node: NodeCapabilities, cores: Sequence[tuple[int, ...]], *, in_huge_pages: bool
 ) -> GuestLayout:
-    """The guest sees NUMA nodes and threads only if its vCPUs divide evenly among them."""
+    """Choose the topology that a guest sees. It has NUMA nodes and threads only if its vCPUs divide evenly."""
     is_large = demand.vcpu >= _GUEST_NUMA_VCPUS and demand.memory_bytes >= _GUEST_NUMA_BYTES
     count = node.guest_numa_nodes
     numa_nodes = count if is_large and count > 1 and demand.vcpu % count == 0 else 1

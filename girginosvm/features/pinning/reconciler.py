@@ -11,16 +11,20 @@ from girginosvm.features.pinning.service import decode_pinning
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
-# libvirt accepts no change of a VM while it migrates.
+# VMs that migrate are left out, because libvirt accepts no change of them meanwhile.
 _OTHER_VMS: Final = """SELECT vm.id, f.at_ms FROM vm JOIN vm_found f ON f.vm = vm.id
 WHERE vm.node = ? AND NOT adopted AND f.state IN ('running', 'paused') AND vm.id NOT IN (SELECT vm FROM vm_migration)
 AND vm.id NOT IN (SELECT vm FROM vm_pinning) ORDER BY vm.id"""
-# The dedicated processors, and the time of the last report about a VM, which may have a new process since.
+# A restriction has the dedicated processors and the time of the last report about a VM. After a new report the VM may
+# have a new process, which has to be restricted again.
 _Restriction = tuple[frozenset[int], int]
 
 
 class PinningReconciler:
-    """Only running guests are changed, and not their definitions: the cores differ on the next host."""
+    """Keeps the running VMs without dedicated cores off the cores that belong to other VMs.
+
+    It changes only the running guests and not their definitions, because the cores differ on the next host.
+    """
 
     name = "pinning"
     watched_tables = ("vm_pinning", "vm_found")
@@ -32,7 +36,7 @@ class PinningReconciler:
         self._is_unrestricted = False  # no VM has to keep off a core, and none does
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Run one round."""
+        """Restrict each running VM whose restriction is missing or outdated."""
         active = queue.active()
         cpus, reports = await self._context.read(self._load)
         self._applied = {vm: applied for vm, applied in self._applied.items() if vm in reports}

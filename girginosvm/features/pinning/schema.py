@@ -4,7 +4,8 @@ from typing import Final
 
 from girginosvm.core.registry import SchemaChange
 
-# A VM has a row for its node, for the target of its migration, and for the node with the other copy of its disks.
+# A VM has a row for its node, for the target of its migration, and for the node with the other copy of its disks. This
+# statement deletes the rows for all other nodes.
 _RELEASE: Final = """DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
     UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);"""
 

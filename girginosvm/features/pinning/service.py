@@ -28,13 +28,13 @@ def _booking(row: Row) -> Booking:
 
 
 def find_pinning(db: Reader | Tx, vm: str, node: str) -> Pinning | None:
-    """What a VM has on a node."""
+    """Return the dedicated cores of a VM on a node, or None if it has none there."""
     row = db.one("SELECT pinning FROM vm_pinning WHERE vm = ? AND node = ?", (vm, node))
     return decode_pinning(row) if row else None
 
 
 def tunings_on(reader: Reader, node: str) -> dict[str, Tuning]:
-    """Those of all VMs with cores on a node, by VM."""
+    """Return the pinning and the I/O options of each VM with dedicated cores on a node, by VM ID."""
     rows = reader.all("SELECT vm, pinning FROM vm_pinning WHERE node = ? ORDER BY vm", (node,))
     found = reader.one("SELECT capabilities FROM node_capability WHERE node = ?", (node,)) if rows else None
     options = decode_capabilities(found["capabilities"] if found else None).io
@@ -42,13 +42,13 @@ def tunings_on(reader: Reader, node: str) -> dict[str, Tuning]:
 
 
 def demand_of(db: Reader | Tx, vm: VmView) -> Demand | None:
-    """What a VM needs on another node; None if it has no dedicated cores."""
+    """Return the dedicated cores and memory that a VM needs on another node, or None if it has no such cores."""
     pinning = find_pinning(db, vm.id, vm.node)
     return Demand(vm.vcpu, vm.memory_bytes, pinning.layout) if pinning else None
 
 
 def free_by_node(db: Reader | Tx, *, without_vm: str = "") -> dict[str, tuple[NodeCapabilities, list[FreeResources]]]:
-    """What each node has, and what is left of it."""
+    """Return the capabilities and the free resources of each node. What ``without_vm`` has counts as free."""
     bookings: defaultdict[str, list[Booking]] = defaultdict(list)
     for row in db.all("SELECT * FROM vm_pinning WHERE vm <> ? ORDER BY vm, node", (without_vm,)):
         bookings[row["node"]].append(_booking(row))
@@ -60,12 +60,12 @@ def free_by_node(db: Reader | Tx, *, without_vm: str = "") -> dict[str, tuple[No
 
 
 def offers(db: Reader | Tx, demand: Demand, vm: str = "") -> dict[str, Pinning | PlacementMessage]:
-    """What each node can give to a VM, or why it cannot. What ``vm`` has already counts as free."""
+    """Return the cores that each node can give to a VM, or why it cannot. What ``vm`` has already counts as free."""
     return {node: allocate(demand, *resources) for node, resources in free_by_node(db, without_vm=vm).items()}
 
 
 def require_offer(tx: Tx, demand: Demand, vm: str, node: str) -> Pinning:
-    """Raise ResourceExhausted ``numa-node-full`` if the node has none."""
+    """Return the cores that a node can give to a VM. Raises ResourceExhausted ``numa-node-full`` if it cannot."""
     found = tx.all(
         "SELECT reserve_bytes, capabilities FROM node LEFT JOIN node_capability ON node = id WHERE id = ?", (node,)
     )[0]
@@ -84,7 +84,7 @@ def book(tx: Tx, vm: str, node: str, demand: Demand | None) -> None:
 
 
 def store_pinning(tx: Tx, vm: str, node: str, pinning: Pinning, memory_bytes: int) -> None:
-    """Record cores that are known to be free."""
+    """Book cores for a VM on a node. The caller must have checked that they are free."""
     tx.insert(
         "vm_pinning",
         vm=vm,
@@ -96,5 +96,5 @@ def store_pinning(tx: Tx, vm: str, node: str, pinning: Pinning, memory_bytes: in
 
 
 def release(tx: Tx, vm: str) -> None:
-    """Free what a VM has on all nodes."""
+    """Release the dedicated cores and huge pages of a VM on all nodes."""
     tx.execute("DELETE FROM vm_pinning WHERE vm = ?", (vm,))

@@ -46,7 +46,8 @@ def lacks_to_start(host: HostProcessor, settings: ProcessorSettings) -> Placemen
 def lacks_to_continue(host: HostProcessor, guest: GuestProcessor) -> PlacementMessage | None:
     """Return why a guest that has booted elsewhere cannot continue on a host, or None if it can.
 
-    The vendor counts with a named model, too: under KVM a guest sees the real one, and chooses its code by it."""
+    The vendor counts with a named model, too: under KVM a guest sees the real vendor, and chooses its code by it.
+    """
     if guest.acceleration not in ("", host.acceleration):
         return PlacementMessage("cpu-acceleration", {"has": host.acceleration, "needs": guest.acceleration})
     if guest.vendor and host.vendor and guest.vendor != host.vendor:

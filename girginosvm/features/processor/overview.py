@@ -12,13 +12,13 @@ from girginosvm.features.processor.responses import DefaultCpuModel, OfferedCpuM
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-# AlmaLinux 10, and the other rebuilds of Enterprise Linux 10, do not boot below it.
+# AlmaLinux 10, and the other rebuilds of Enterprise Linux 10, do not boot below x86-64-v3.
 _RECOMMENDED_LEVEL: Final = 3
 _MAX_NAMED_NODES: Final = 5
 
 
 def _hosts_by_name(db: Reader | Tx) -> dict[str, HostProcessor]:
-    """Witnesses run no VMs, so their processors do not count."""
+    """Return the processor of each node by the node's name. Witnesses are left out, because they run no VMs."""
     hosts = host_processors(db)
     rows = db.all(
         "SELECT id, node.name FROM node LEFT JOIN member USING (id) WHERE witness IS NOT 1 ORDER BY node.name"

@@ -16,7 +16,10 @@ _WAIT_S: Final = 1.0
 
 
 class ProcessorReconciler:
-    """Asks the host once a minute, since an update of QEMU changes the answer without a restart of the node."""
+    """Reports this node's processor and machine types when they have changed.
+
+    It asks the host once a minute, since an update of QEMU changes the answer without a restart of the node.
+    """
 
     name = "processor"
     watched_tables = ("node_processor",)
@@ -26,7 +29,7 @@ class ProcessorReconciler:
         self._context = context
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Run one round."""
+        """Compare the host's processor with the stored one, and report it if it differs."""
         if not await self._context.read(self._can_report):
             return _WAIT_S
         node, processor = self._context.node, await self._context.host.facts.processor()

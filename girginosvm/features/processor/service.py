@@ -89,13 +89,13 @@ def to_settings(row: Row | None) -> ProcessorSettings:
 
 
 def get_settings(db: Reader | Tx, vm: str) -> ProcessorSettings:
-    """Return what a VM gets at its next start."""
+    """Return the CPU model and the machine type that a VM gets at its next start."""
     return to_settings(_row(db, vm))
 
 
 @since(level=LEVEL)
 def store_settings(tx: Tx, vm: str, settings: ProcessorSettings) -> None:
-    """Set what a VM gets at its next start."""
+    """Set the CPU model and the machine type that a VM gets at its next start."""
     tx.execute(
         "INSERT INTO vm_processor VALUES (?, ?, ?, '') "
         "ON CONFLICT DO UPDATE SET cpu_model = excluded.cpu_model, machine_type = excluded.machine_type",
@@ -104,7 +104,7 @@ def store_settings(tx: Tx, vm: str, settings: ProcessorSettings) -> None:
 
 
 def record_observed(tx: Tx, vm: str, observed: GuestProcessor) -> None:
-    """Store the processor that a VM has on its node. Settings that were not recorded yet become those."""
+    """Store the processor that a VM has on its node. Settings that are still empty are taken from that processor."""
     before = get_settings(tx, vm)
     tx.execute(
         "INSERT OR REPLACE INTO vm_processor VALUES (?, ?, ?, ?)",
@@ -113,9 +113,10 @@ def record_observed(tx: Tx, vm: str, observed: GuestProcessor) -> None:
 
 
 def guest_processor(db: Reader | Tx, vm: VmView) -> GuestProcessor | None:
-    """Return what the guest of a VM depends on, or would if it started now. None: nothing is known about it.
+    """Return the processor that a VM's guest depends on, or would if it started now, or None if nothing is known.
 
-    A guest whose origin is not known is taken to have started on its present node."""
+    A guest whose origin is not known is taken to have started on its present node.
+    """
     row = _row(db, vm.id)
     has_guest = db.one("SELECT 1 FROM vm_found WHERE vm = ? AND state IN ('running', 'paused')", (vm.id,))
     guest = decode_guest(row["observed"]) if row and has_guest else None

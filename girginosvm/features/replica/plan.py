@@ -17,7 +17,7 @@ class Ensure(msgspec.Struct, frozen=True):
 
 
 class AllowTwoPrimaries(msgspec.Struct, frozen=True):
-    """For the end of a migration, when QEMU has the disks open on both nodes."""
+    """Allow or forbid two primaries. They are needed at the end of a migration, when both QEMUs have the disks open."""
 
     allowed: bool
 
@@ -27,13 +27,13 @@ class SkipFirstSync(msgspec.Struct, frozen=True):
 
 
 class Promote(msgspec.Struct, frozen=True):
-    """Let this node write. ``force``: also to an outdated copy."""
+    """Make this node the primary, so that it may write. With ``force`` it may do so even to an outdated copy."""
 
     force: bool
 
 
 class Demote(msgspec.Struct, frozen=True):
-    """Let this node only receive."""
+    """Make this node a secondary, which only receives the writes of the other one."""
 
 
 class Reconnect(msgspec.Struct, frozen=True):
@@ -67,7 +67,7 @@ class BeginProtection(msgspec.Struct, frozen=True):
 
 
 class EndProtection(msgspec.Struct, frozen=True):
-    """Record in the log that it must not. Fails if it has done so already."""
+    """Record in the log that the standby node must not take the VM over. This fails if it has done so already."""
 
     connected: bool
 
@@ -109,7 +109,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LocalState(msgspec.Struct):
-    """What only this process knows. After a restart, the steps behind it are repeated."""
+    """What only this process knows about a copy. A restart loses it, and the steps that it records are repeated."""
 
     applied: ReplicaSpec | None = None
     applied_attempt: int = -1
@@ -124,7 +124,7 @@ class LocalState(msgspec.Struct):
 def plan(
     desired: DesiredReplica, observed: ObservedReplica | None, lease: ObservedLease, state: LocalState, now_ms: int
 ) -> tuple[Step, ...]:
-    """The steps that can be taken now, in order. The next round sees their effect and continues."""
+    """Return the steps that can be taken now, in order. The next round sees their effect and continues."""
     if observed is not None and observed.primary and observed.suspended and not desired.has_vm:
         return (StopGuest(), ResumeWrites())
     if desired.is_removed:

@@ -35,7 +35,10 @@ _REPORTED: Final = (
 
 
 class ReplicaReconciler:
-    """Each VM's copies are one task, so that a slow or broken one delays no other."""
+    """Reconciles the copies on this node.
+
+    Each VM has a task of its own, so that a slow or broken one delays no other.
+    """
 
     name = "replica"
     watched_tables = (
@@ -59,7 +62,7 @@ class ReplicaReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one while something changes without an event."""
-        active = queue.active()  # first: what is observed of these may be older than the end of their task
+        active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
         rows: ReplicaRows = await self._context.read(partial(load_replicas, context=self._context))
         for vm in self._states.keys() - {desired.spec.vm for desired in rows.desired} - active:
             del self._states[vm]
@@ -111,7 +114,7 @@ class ReplicaReconciler:
                 await run_step(self._context, desired, step, state)
                 self._context.log.info("replica.step", vm=desired.name, step=repr(step))
         except (NoQuorum, OutcomeUnknown, Unavailable) as problem:
-            # Without the queue's growing pause, since a guest may be waiting for the entry.
+            # This retries without the queue's growing pause, since a guest may be waiting for the entry.
             if not state.waits_for_quorum:
                 self._context.log.warning("replica.waits-for-quorum", vm=desired.name, detail=problem.detail)
             state.waits_for_quorum = True
@@ -157,5 +160,5 @@ def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Proble
 
 
 def _rounded(size: int) -> int:
-    """The next power of two, so that a busy disk without its copy is not reported all the time."""
+    """Round a size up to a power of two, so that a busy disk without its copy is not reported all the time."""
     return 1 << (size - 1).bit_length() if size else 0

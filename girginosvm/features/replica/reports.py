@@ -74,7 +74,11 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         return {"accepted": True}
 
     def _update_replica_set(self, tx: Tx) -> None:
-        """A user's choice of a copy counts once: later, it may lack what the other one has."""
+        """Update the flags of the copy and of its set from this report.
+
+        A user's choice of a copy is cleared once it has had its effect: later, that copy may lack what the other one
+        has.
+        """
         copy, is_connected = (self.vm, self.node), self.connection == "connected"
         if self.disk != "missing":
             tx.execute("UPDATE replica SET created = 1 WHERE vm = ? AND node = ? AND created = 0", copy)

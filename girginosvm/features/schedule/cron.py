@@ -1,6 +1,6 @@
-"""Five-field cron expressions in UTC, as in crontab(5). Pure.
+"""Parses five-field cron expressions as in crontab(5), and finds their next time in UTC. Pure.
 
-Not a library: entries of the log depend on the result, so it must never change with an update.
+No library is used: entries of the log depend on the result, so it must never change with an update.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _DAY_MS: Final = 1440 * _MINUTE_MS
 _SEARCHED_DAYS: Final = 8 * 366 + 1  # from one 29 February to the next
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
-# Name, lowest and highest value, and the names of the values from the lowest on.
+# Each field has a name, its lowest and highest value, and the names of its values from the lowest on.
 _FIELDS: Final = (
     ("minute", 0, 59, ()),
     ("hour", 0, 23, ()),
@@ -28,7 +28,10 @@ _PART: Final = re.compile(r"(\*|(\w+)(?:-(\w+))?)(?:/(\d+))?", re.ASCII)
 
 
 class Cron(NamedTuple):
-    """``needs_both``: day and weekday must match. If neither begins with ``*``, one of them is enough."""
+    """A parsed cron expression, with the values that each field allows.
+
+    ``needs_both`` says that both day and weekday must match. If neither field begins with ``*``, one is enough.
+    """
 
     minutes: list[int]
     hours: list[int]
@@ -38,7 +41,7 @@ class Cron(NamedTuple):
     needs_both: bool
 
     def next_after(self, time_ms: int) -> int:
-        """The first matching minute after this time. Raises ValueError if there is none."""
+        """Return the first matching minute after ``time_ms``. Raises ValueError if there is none."""
         for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms + _SEARCHED_DAYS * _DAY_MS, _DAY_MS):
             for hour in self.hours if self._matches(*calendar_day(midnight_ms)) else ():
                 for minute in self.minutes:
@@ -52,7 +55,7 @@ class Cron(NamedTuple):
 
 
 def parse_cron(text: str) -> Cron:
-    """Raises ValueError with the reason."""
+    """Parse a cron expression. Raises ValueError with the reason if it is invalid."""
     text = text.strip().lower()
     words = _SHORT_FORMS.get(text, text).split()
     if len(words) != len(_FIELDS):
@@ -75,7 +78,7 @@ def _values(word: str, name: str, lowest: int, highest: int, names: tuple[str, .
             raise ValueError(f"the {name} {part!r} is neither *, a value nor a range, with an optional /step")
         first = number(match[2]) if match[2] else lowest
         last = number(match[3]) if match[3] else first if match[2] and not match[4] else highest
-        last = 7 if names is _WEEKDAYS and last == 0 < first else last  # mon-sun
+        last = 7 if names is _WEEKDAYS and last == 0 < first else last  # in mon-sun, Sunday is 7
         if last < first:
             raise ValueError(f"the range {part} ends before it begins")
         values.update(range(first, last + 1, int(match[4] or 1)))

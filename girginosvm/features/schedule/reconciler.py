@@ -15,7 +15,10 @@ _SQL: Final = "SELECT s.id, next_ms FROM vm JOIN schedule s ON s.vm = vm.id WHER
 
 
 class ScheduleReconciler:
-    """This node's clock only says when to ask. The time of the log decides."""
+    """Proposes each schedule of this node's VMs when it is due.
+
+    This node's clock only says when to ask. The time of the log decides whether the schedule runs.
+    """
 
     name = "schedule"
     watched_tables = ("schedule", "placement")
@@ -26,7 +29,7 @@ class ScheduleReconciler:
         self._asked_ms: dict[tuple[str, int], int] = {}
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Run one round. Returns the seconds until the next run."""
+        """Propose the schedules that are due. Returns the seconds until the next one is."""
         rows, now_ms = await self._context.read(self._load)
         runs = [(row["id"], row["next_ms"]) for row in rows]
         self._asked_ms = {run: self._asked_ms[run] for run in runs if run in self._asked_ms}

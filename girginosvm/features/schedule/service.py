@@ -1,4 +1,4 @@
-"""What other features use of schedules."""
+"""Reads and inserts the rows of schedules, for this and for other features."""
 
 from __future__ import annotations
 

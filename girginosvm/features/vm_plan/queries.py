@@ -23,7 +23,7 @@ class Plans(msgspec.Struct, frozen=True):
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """The id of a plan is its name."""
+    """Return the ID of the plan with this name, or None. The ID of a plan is its name."""
     name = text.strip().lower()
     return name if reader.one("SELECT 1 FROM plan WHERE name = ?", (name,)) else None
 

@@ -1,4 +1,4 @@
-"""What other features use of plans."""
+"""Loads plans, and derives the limits and the dedicated cores of their VMs."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def limits(self) -> Limits:
-        """Those of its VMs."""
+        """The limits for disks and network that the VMs of this plan get."""
         return Limits(disk_iops=self.disk_iops, disk_mib_s=self.disk_mib_s, network_mbit_s=self.network_mbit_s)
 
     @property
     def demand(self) -> Demand | None:
-        """None if its VMs share the cores."""
+        """The dedicated cores and memory that each VM of this plan needs, or None if its VMs share the cores."""
         return Demand(self.vcpu, self.memory_mb * MIB) if self.dedicated else None
 
     def require_size(self, *, vcpu: int | None, memory_mb: int | None) -> None:
-        """Raise Invalid if a request names another size. None: it names none."""
+        """Raise Invalid if a request names another size than this plan has. None means that it names no value."""
         for name, value in (("vcpu", vcpu), ("memory_mb", memory_mb)):
             if value not in (None, getattr(self, name)):
                 detail = f"plan {self.name} sets the size: {self.vcpu} vCPUs and {self.memory_mb} MiB of memory"
@@ -50,12 +50,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def to_plan(row: Row) -> Plan:
-    """The plan in a row."""
+    """Convert a row of the table ``plan`` to a ``Plan``."""
     return msgspec.convert(row | {"dedicated": row["name"].startswith(DEDICATED_PREFIX)}, Plan)
 
 
 def get_plan(db: Reader | Tx, name: str) -> Plan:
-    """Raise NotFound ``plan-missing``."""
+    """Return the plan with this name. Raises NotFound ``plan-missing``."""
     row = db.one("SELECT * FROM plan WHERE name = ?", (name,))
     if row is None:
         raise NotFound("plan-missing", f"there is no plan {name}")

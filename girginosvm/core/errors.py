@@ -16,8 +16,10 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import shorten
 
 _STORED_MESSAGES_LEVEL: Final = 3
+_MAX_REPORTED_VALUE: Final = 1000
 
 
 class FieldError(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -96,6 +98,11 @@ class Problem(Exception):
     def cause(self) -> Message | str:
         """The detail as a part of another error, so that it stays translatable there."""
         return self.detail_message or self.detail
+
+    @property
+    def reported_message(self) -> Message | None:
+        """Code and values of the detail for a node's report, short enough for a log entry."""
+        return shorten(self.detail_message, _MAX_REPORTED_VALUE) if self.detail_message else None
 
     def body(self) -> ProblemBody:
         """Return the problem as data."""

@@ -203,7 +203,7 @@ CREATE TABLE operation (
   state TEXT NOT NULL CHECK (state IN ('running', 'done', 'failed')), step TEXT NOT NULL,
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, actor TEXT NOT NULL,
   created_at_ms INTEGER NOT NULL, finished_at_ms INTEGER
-, actor_id TEXT NOT NULL DEFAULT '', address TEXT NOT NULL DEFAULT '', why TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
+, actor_id TEXT NOT NULL DEFAULT '', address TEXT NOT NULL DEFAULT '', why TEXT NOT NULL DEFAULT '', problem_message TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE INDEX operation_ended ON operation (finished_at_ms, id) WHERE finished_at_ms IS NOT NULL;
 CREATE INDEX operation_order ON operation (created_index, id);
 CREATE INDEX operation_subject ON operation (subject_id, state);

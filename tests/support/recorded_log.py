@@ -14,6 +14,7 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import message
 from girginosvm.features.auth import commands as auth
 from girginosvm.features.auth import sessions as auth_sessions
 from girginosvm.features.auth import token_commands as auth_tokens
@@ -180,6 +181,7 @@ def record_vms(log: LogRecorder) -> None:
         log.run(_create_vm(log, name=f"office{n}", network=log.id("network", "office"), full_copy=n == 4))
     log.expect_refusal("addresses-exhausted", _create_vm(log, name="office5", network=log.id("network", "office")))
     log.report_vm(web, "stopped", step="building its disk")
+    log.report_vm(web, "stopped", step="bridge br0 is not ready", step_message=message("step.bridge", bridge="br0"))
     log.report_vm(web, "running", reason="booted", observed_generation=1, acceleration="tcg")
     log.report_vm(web, "running", reason="booted", observed_generation=1, acceleration="tcg", agent=True)
     versions = tuple(log.engine.reader.row_version(table, column, web) for table, column in ShowVm.etag_rows)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from girginosvm.core.action import Command
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.guest.access import AddSshKeys, SetGuestPassword
 from girginosvm.features.guest.cloud_init import SetUserData
@@ -81,7 +82,13 @@ def _record_settings(log: LogRecorder, vm: str) -> None:
 
 def _record_devices(log: LogRecorder, vm: str) -> None:
     log.expect_refusal("pool-full", AddDisk(vm=vm, size_gb=60000))
-    _do(log, AddDisk(vm=vm, size_gb=1), problem_code="volume-failed", problem="no space")
+    _do(
+        log,
+        AddDisk(vm=vm, size_gb=1),
+        problem_code="volume-failed",
+        problem="no space",
+        problem_message=phrase("no space"),
+    )
     _do(log, AddDisk(vm=vm, size_gb=1))
     _do(log, GrowDisk(vm=vm, number=1, size_gb=2))
     log.expect_refusal("disk-too-small", GrowDisk(vm=vm, number=1, size_gb=1))

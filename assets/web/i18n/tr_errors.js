@@ -17,6 +17,12 @@ export default {
   "resource.user": "kullanıcı",
   "resource.vm": "sanal makine",
   "resource.vpc": "VPC",
+  // Why an operation has failed without a report of its node.
+  "replaced by a newer request: {kind}": "yerini daha yeni bir istek aldı: {kind}",
+  "its node was removed from the cluster": "işlemin düğümü kümeden çıkarıldı",
+  "the VM was deleted": "sanal makine silindi",
+  "marked as failed by {user}": "{user} tarafından başarısız olarak işaretlendi",
+  "the image was deleted": "imaj silindi",
   // core
   "only nodes have it": "bu yetki yalnızca düğümlerde bulunur",
   "it requires the role {role}": "{role} rolü gerekir",

@@ -40,6 +40,11 @@ def shorten(message: Message, max_length: int | None) -> Message:
     return Message(message.code, values)
 
 
+def as_value(text: str, message: Message | None) -> str | list[Message]:
+    """Return a text as a value of another message: as its own message if it has one, so that it is translated too."""
+    return [message] if message else text
+
+
 def decode_message(stored: str, prefix: str) -> Message | None:
     """Return the message in a column, or None for a plain string. ``prefix`` is that of the possible codes."""
     if stored.startswith(_JSON_START):
@@ -58,5 +63,4 @@ def decode_text(stored: str, prefix: str) -> str:
 
 def decode_value(stored: str, prefix: str) -> str | list[Message]:
     """Return the text of a column as a value of another message."""
-    message = decode_message(stored, prefix)
-    return [message] if message else stored
+    return as_value(stored, decode_message(stored, prefix))

@@ -6,8 +6,9 @@ from typing import Annotated, ClassVar, Literal
 from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import NAME_PATTERN, ImageName, NameOrId, ReportNumber, field
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.image import legacy
 from girginosvm.features.image.records import Image, find_copy, find_image, find_image_by_name
 from girginosvm.features.image.service import get_image
@@ -201,7 +202,7 @@ class RemoveImage(Command, frozen=True, kw_only=True):
         # A failed download has left a part of the file, but no row of a copy.
         tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (self.image, row.node, row.format))
         removals.delete(tx, "image", self.image)
-        operations.overtake(tx, self.image, "the image was deleted")
+        operations.overtake(tx, self.image, "the image was deleted", phrase("the image was deleted"))
         tx.event("image.deleted", "image", self.image, event_text("image.deleted", name=row.name))
         return {"image": self.image}
 
@@ -212,6 +213,7 @@ class RemoveImage(Command, frozen=True, kw_only=True):
     summary="Report the state of a node's copy of an image",
     audit="report that image {image} is {state}",
     response=dict[str, str],
+    levels=(1, 3),
 )
 class ReportImage(Command, frozen=True, kw_only=True):
     """``ready``: the file is complete. ``gone``: the file of a deleted image was deleted. ``failed``: the download
@@ -224,6 +226,7 @@ class ReportImage(Command, frozen=True, kw_only=True):
     problem_code: Annotated[str, field("Error code, if it failed.", max_length=64)] = ""
     problem: Annotated[str, field("Description of the error.", max_length=1000)] = ""
     sequence: ReportNumber = 0
+    problem_message: Annotated[Message | None, field("Code and values of the problem.", since=2)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -245,7 +248,7 @@ class ReportImage(Command, frozen=True, kw_only=True):
         elif (copy.state, copy.problem) != (self.state, self.problem):
             node = nodes.node_name(tx, self.node)
             kind = "image.copied" if is_ready else "image.problem"
-            text = event_text(kind, name=row.name, node=node, why=self.problem)
+            text = event_text(kind, name=row.name, node=node, why=as_value(self.problem, self.problem_message))
             tx.event(kind, "image", self.image, text)
         return {"image": self.image}
 
@@ -257,6 +260,8 @@ class ReportImage(Command, frozen=True, kw_only=True):
         )
         if self.state == "failed":
             tx.execute("DELETE FROM image_copy WHERE image = ?", (self.image,))
-        operations.finish(tx, self.image, 1, code=self.problem_code, problem=self.problem)
-        text = event_text(f"image.{self.state}", name=row.name, why=self.problem)
+        operations.finish(
+            tx, self.image, 1, code=self.problem_code, problem=self.problem, problem_message=self.problem_message
+        )
+        text = event_text(f"image.{self.state}", name=row.name, why=as_value(self.problem, self.problem_message))
         tx.event(f"image.{self.state}", "image", self.image, text)

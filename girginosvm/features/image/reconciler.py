@@ -181,5 +181,6 @@ class ImageReconciler:
                 virtual_bytes=virtual_bytes,
                 problem_code=problem.code if problem else "",
                 problem=problem.detail[:1000] if problem else "",
+                problem_message=problem.reported_message if problem else None,
             )
         )

@@ -31,5 +31,12 @@ async def propose_until_known(context: NodeContext, command: CompleteMigration |
 async def end_migration(context: NodeContext, row: Migration, problem: Problem) -> None:
     """The VM stays where it is."""
     context.log.warning("migration.ended", vm=row.vm, code=problem.code, detail=problem.detail)
-    reason = {"problem_code": problem.code[:64], "problem": problem.detail[:1000]}
-    await propose_until_known(context, EndMigration(vm=row.vm, node=context.node, generation=row.generation, **reason))
+    report = EndMigration(
+        vm=row.vm,
+        node=context.node,
+        generation=row.generation,
+        problem_code=problem.code[:64],
+        problem=problem.detail[:1000],
+        problem_message=problem.reported_message,
+    )
+    await propose_until_known(context, report)

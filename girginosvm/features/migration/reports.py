@@ -12,7 +12,8 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import event_text, message
+from girginosvm.core.texts.messages import Message, event_text, message
+from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.node import service as nodes
@@ -143,7 +144,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
     summary="End a migration: the VM stays on its node",
     audit="end the migration of VM {vm}",
     response=dict[str, bool],
-    levels=(2,),
+    levels=(2, 3),
 )
 class EndMigration(Command, frozen=True, kw_only=True):
     """Sent by the source, or by another node as the target as long as nothing is copied."""
@@ -153,6 +154,7 @@ class EndMigration(Command, frozen=True, kw_only=True):
     generation: Generation
     problem_code: Annotated[str, field("Error code.", max_length=64)]
     problem: Annotated[str, field("Why the VM stays.", max_length=1000)]
+    problem_message: Annotated[Message | None, field("Code and values of the problem.", since=2)] = None
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         migration = _migration(tx, self.vm, self.node, self.generation)
@@ -173,9 +175,13 @@ class EndMigration(Command, frozen=True, kw_only=True):
             replicas.remove_replicas(tx, self.vm)
         # A new generation lets the source check the VM, and resume it if libvirt has left it paused.
         rows.next_generation(tx, self.vm)
-        operations.finish(tx, self.vm, generation, code=self.problem_code, problem=self.problem)
+        operations.finish(
+            tx, self.vm, generation, code=self.problem_code, problem=self.problem, problem_message=self.problem_message
+        )
         source = nodes.node_name(tx, migration.source)
-        text = event_text("vm.migration-failed", name=row.name, source=source, why=self.problem)
+        text = event_text(
+            "vm.migration-failed", name=row.name, source=source, why=as_value(self.problem, self.problem_message)
+        )
         tx.event("vm.migration-failed", "vm", self.vm, text)
         return {"accepted": True}
 

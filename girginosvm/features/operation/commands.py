@@ -6,6 +6,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.operation import service
 from girginosvm.features.operation.records import find_operation
 from girginosvm.state.tx import Tx
@@ -29,7 +30,14 @@ class FailOperation(Command, frozen=True, kw_only=True):
         row = find_operation(tx, self.operation)
         if row is None:
             raise NotFound("operation-missing", f"there is no operation {self.operation}")
-        service.finish(tx, row.subject_id, row.generation, code="given-up", problem=f"given up by {tx.actor.name}")
+        service.finish(
+            tx,
+            row.subject_id,
+            row.generation,
+            code="given-up",
+            problem=f"given up by {tx.actor.name}",
+            problem_message=phrase("marked as failed by {user}", user=tx.actor.name),
+        )
         tx.event(
             "operation.given-up",
             row.resource,

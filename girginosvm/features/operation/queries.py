@@ -2,9 +2,12 @@
 
 from typing import Annotated, Final
 
+import msgspec
+
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.operation import records
 from girginosvm.features.operation.responses import ErrorInfo, Operation, Operations
@@ -43,6 +46,13 @@ def shown_problem(text: str) -> str:
     return text
 
 
+def _problem(row: records.Operation) -> ErrorInfo | None:
+    if not row.problem_code:
+        return None
+    message = msgspec.json.decode(row.problem_message, type=Message) if row.problem_message else None
+    return ErrorInfo(row.problem_code, shown_problem(row.problem), message)
+
+
 def _to_response(row: _ListedOperation) -> Operation:
     """Convert a row to a response. Progress is not replicated: the node that does the work adds it."""
     message = decode_message(row.step, "step")
@@ -57,8 +67,9 @@ def _to_response(row: _ListedOperation) -> Operation:
         step=message.text if message else row.step,
         step_said=message,
         progress=None,
-        problem=ErrorInfo(row.problem_code, shown_problem(row.problem)) if row.problem_code else None,
+        problem=_problem(row),
         actor=row.actor,
+        why=row.reason,
         created_at=rfc3339(row.created_at_ms),
         finished_at=rfc3339(row.finished_at_ms) if row.finished_at_ms is not None else None,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from girginosvm.state.records import Database, Record
 
 
-class Operation(Record, frozen=True, kw_only=True, rename={"resource": "noun"}):
+class Operation(Record, frozen=True, kw_only=True, rename={"resource": "noun", "reason": "why"}):
     """Work on a generation of an object that continues after its request was answered."""
 
     id: str
@@ -22,6 +22,8 @@ class Operation(Record, frozen=True, kw_only=True, rename={"resource": "noun"}):
     actor: str
     created_at_ms: int
     finished_at_ms: int | None
+    reason: str = ""
+    problem_message: str = ""  # code and values as JSON; empty if the problem is only a text
 
 
 def find_operation(db: Database, operation: str) -> Operation | None:

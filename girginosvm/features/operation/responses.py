@@ -5,16 +5,18 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 
 
-class ErrorInfo(msgspec.Struct, frozen=True):
-    """An error: its code, and a description."""
+class ErrorInfo(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An error: its code, and a description. ``detail_said``: code and values of the description, if it has them."""
 
     code: str
     detail: str
+    detail_said: Message | None = None
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True):
     """A change that takes time. It continues after the request was answered. ``step``: what is being done or waited
-    for. ``step_said``: code and values of that text, for translation; null if it has no code. ``progress``: percent."""
+    for. ``step_said``: code and values of that text, for translation; null if it has no code. ``progress``: percent.
+    ``why``: the reason that the user gave."""
 
     id: str
     kind: str
@@ -30,6 +32,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     actor: str
     created_at: str
     finished_at: str | None
+    why: str = ""
 
 
 class Operations(msgspec.Struct, frozen=True):

@@ -43,4 +43,6 @@ ALTER TABLE operation ADD COLUMN why TEXT NOT NULL DEFAULT '';
 """,
         level=3,
     ),
+    # Code and values of ``problem``, as JSON.
+    SchemaChange(5, "ALTER TABLE operation ADD COLUMN problem_message TEXT NOT NULL DEFAULT '';\n", level=3),
 )

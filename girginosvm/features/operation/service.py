@@ -1,6 +1,7 @@
 """Other features use these functions to start an operation in a command, and to end it in the node's report."""
 
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.operation import legacy, requesters
 from girginosvm.state.reader import Reader
@@ -42,7 +43,8 @@ def start(
 
     Older operations of the object fail as overtaken if the new one prevents them.
     """
-    overtake(tx, subject_id, f"overtaken by a later request: {kind}", kept_kinds=_kept_kinds(tx, kind))
+    replaced = phrase("replaced by a newer request: {kind}", kind=kind)
+    overtake(tx, subject_id, f"overtaken by a later request: {kind}", replaced, kept_kinds=_kept_kinds(tx, kind))
     operation = tx.new_id()
     tx.insert(
         "operation",
@@ -76,11 +78,13 @@ def _kept_kinds(tx: Tx, kind: str) -> tuple[str, ...]:
     return (kind,) if kind == "vm.destroy" else (kind, "vm.create", "vm.adopt")
 
 
-def overtake(tx: Tx, subject_id: str, problem: str, *, kept_kinds: tuple[str, ...] = ()) -> None:
+def overtake(tx: Tx, subject_id: str, problem: str, message: Message, *, kept_kinds: tuple[str, ...] = ()) -> None:
     """Fail the running operations of an object that a later request prevents: all but those of ``kept_kinds``."""
+    condition = f"subject_id = ? AND kind NOT IN ({', '.join('?' * len(kept_kinds))})"
+    _store_problem_message(tx, message, condition, (subject_id, *kept_kinds))
     tx.execute(
         "UPDATE operation SET state = 'failed', problem_code = 'overtaken', problem = ?, finished_at_ms = ? "
-        f"WHERE subject_id = ? AND state = 'running' AND kind NOT IN ({', '.join('?' * len(kept_kinds))})",
+        f"WHERE state = 'running' AND {condition}",
         (problem, tx.log_time_ms, subject_id, *kept_kinds),
     )
 
@@ -124,6 +128,7 @@ def set_step(tx: Tx, subject_id: str, step: Message | str) -> None:
 @since(version=2)
 def fail_operations_of(tx: Tx, node: str) -> None:
     """Fail the running operations of a removed node, which will never report their end."""
+    _store_problem_message(tx, phrase("its node was removed from the cluster"), "node = ?", (node,))
     tx.execute(
         "UPDATE operation SET state = 'failed', step = 'failed', problem_code = 'node-removed', "
         "problem = 'its node was removed from the cluster', finished_at_ms = ? WHERE state = 'running' AND node = ?",
@@ -155,13 +160,23 @@ def attribute_events(tx: Tx, subject_id: str, generation: int) -> None:
         requesters.attribute_events(tx, operation)
 
 
-def finish(tx: Tx, subject_id: str, generation: int, *, code: str = "", problem: str = "") -> None:
+def finish(
+    tx: Tx,
+    subject_id: str,
+    generation: int,
+    *,
+    code: str = "",
+    problem: str = "",
+    problem_message: Message | None = None,
+) -> None:
     """End the running operations of an object up to ``generation``: as failed if there is a problem code.
 
     The events of this report about the object name the requester, unless other work has overtaken the operation.
     """
     if code != "overtaken":
         attribute_events(tx, subject_id, generation)
+    if problem_message:
+        _store_problem_message(tx, problem_message, "subject_id = ? AND generation <= ?", (subject_id, generation))
     tx.execute(
         "UPDATE operation SET state = ?, step = ?, problem_code = ?, problem = ?, finished_at_ms = ? "
         "WHERE subject_id = ? AND state = 'running' AND generation <= ?",
@@ -175,6 +190,13 @@ def finish(tx: Tx, subject_id: str, generation: int, *, code: str = "", problem:
             generation,
         ),
     )
+
+
+@since(level=3)
+def _store_problem_message(tx: Tx, message: Message, condition: str, params: tuple[str | int, ...]) -> None:
+    """Store code and values of a problem with the running operations that are about to fail with it."""
+    sql = f"UPDATE operation SET problem_message = ? WHERE state = 'running' AND {condition}"
+    tx.execute(sql, (encode_message(message), *params))
 
 
 def change_subject(tx: Tx, operation: str, subject_id: str, generation: int) -> None:
@@ -193,8 +215,10 @@ def part_of(vm: str, part: str) -> str:
 
 def fail_parts(tx: Tx, vm: str) -> None:
     """Fail the running operations on the parts of a VM that was deleted."""
+    parts = part_of(vm, ""), part_of(vm, "~")
+    _store_problem_message(tx, phrase("the VM was deleted"), "subject_id BETWEEN ? AND ?", parts)
     tx.execute(
         "UPDATE operation SET state = 'failed', step = 'failed', problem_code = 'vm-deleted', problem = 'the VM was "
         "deleted', finished_at_ms = ? WHERE subject_id BETWEEN ? AND ? AND state = 'running'",
-        (tx.log_time_ms, part_of(vm, ""), part_of(vm, "~")),
+        (tx.log_time_ms, *parts),
     )

@@ -8,7 +8,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
@@ -57,8 +57,8 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
         tasks.complete_task(tx, self.clone, {})
         return False
 
-    def fail(self, tx: Tx, vm: Vm, code: str, problem: str) -> None:
-        tasks.cancel_task(tx, self.clone, code, problem)
+    def fail(self, tx: Tx, vm: Vm, code: str, problem: str, message: Message | None) -> None:
+        tasks.cancel_task(tx, self.clone, code, problem, message)
 
 
 @action(

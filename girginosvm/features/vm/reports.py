@@ -10,6 +10,7 @@ from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.processor import service as processors
@@ -64,6 +65,7 @@ class ReportVm(
     lacks: Annotated[str, field("What the guest gets at its next start: devices or size.", max_length=16, since=2)] = ""
     processor: Annotated[GuestProcessor | None, field("Processor and machine type, if they changed.", since=3)] = None
     step_message: Annotated[Message | None, field("Code and values of the step.", since=3)] = None
+    problem_message: Annotated[Message | None, field("Code and values of the problem.", since=3)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -102,11 +104,23 @@ class ReportVm(
             code = f"vm.{self.state}" if self.reason else f"vm.{self.state}.bare"
             tx.event(f"vm.{self.state}", "vm", self.vm, event_text(code, name=row["name"], reason=self.reason))
         if self.problem_code and (before is None or before["problem"] != self.problem):
-            tx.event("vm.problem", "vm", self.vm, event_text("vm.problem", name=row["name"], why=self.problem))
+            tx.event(
+                "vm.problem",
+                "vm",
+                self.vm,
+                event_text("vm.problem", name=row["name"], why=as_value(self.problem, self.problem_message)),
+            )
         if self.observed_generation >= row["generation"]:
             operations.finish(tx, self.vm, self.observed_generation)
         elif self.failed_generation >= row["generation"]:
-            operations.finish(tx, self.vm, self.failed_generation, code=self.problem_code, problem=self.problem)
+            operations.finish(
+                tx,
+                self.vm,
+                self.failed_generation,
+                code=self.problem_code,
+                problem=self.problem,
+                problem_message=self.problem_message,
+            )
         elif self.step:
             operations.set_step(tx, self.vm, self.step_message or self.step)
         return {"vm": self.vm}

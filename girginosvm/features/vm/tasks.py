@@ -13,7 +13,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed, Unavailable
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.records import StoredTask, Vm
@@ -44,7 +45,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     def cancel(self, tx: Tx, vm: Vm) -> None:
         """Undo what was recorded when the task began."""
 
-    def fail(self, tx: Tx, vm: Vm, code: str, problem: str) -> None:
+    def fail(self, tx: Tx, vm: Vm, code: str, problem: str, message: Message | None) -> None:
         """Undo a task that has failed. Override it if something else has to learn the reason."""
         self.cancel(tx, vm)
 
@@ -139,14 +140,16 @@ def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
         operations.finish(tx, _subject(vm, stored.created_index), tx.index)
 
 
-def cancel_task(tx: Tx, vm: str, code: str, problem: str) -> None:
-    """Fail the task of a VM, if it has one."""
+def cancel_task(tx: Tx, vm: str, code: str, problem: str, message: Message | None = None) -> None:
+    """Fail the task of a VM, if it has one. ``message`` has code and values of ``problem``."""
     row, stored = get_vm(tx, vm), _take_task(tx, vm)
     if stored is None:
         return
-    decode_task(stored).fail(tx, row, code, problem)
-    operations.finish(tx, _subject(vm, stored.created_index), tx.index, code=code, problem=problem)
-    text = event_text("vm.task-failed", what=stored.kind, name=row.name, why=problem)
+    decode_task(stored).fail(tx, row, code, problem, message)
+    operations.finish(
+        tx, _subject(vm, stored.created_index), tx.index, code=code, problem=problem, problem_message=message
+    )
+    text = event_text("vm.task-failed", what=stored.kind, name=row.name, why=as_value(problem, message))
     tx.event("vm.task-failed", "vm", vm, text)
 
 
@@ -162,7 +165,7 @@ def _take_task(tx: Tx, vm: str) -> StoredTask | None:
     summary="Report the beginning or the end of work on a VM",
     audit="report work on VM {vm}",
     response=dict[str, str],
-    levels=(2,),
+    levels=(2, 3),
 )
 class ReportTask(Command, frozen=True, kw_only=True):
     """A node begins only after this entry. After a power failure, its own database may have a task that ended long
@@ -174,6 +177,7 @@ class ReportTask(Command, frozen=True, kw_only=True):
     result: Annotated[dict[str, Any] | None, field("What was done; null at the beginning.")] = None
     problem_code: Annotated[str, field("Error code, if it has failed.", max_length=64)] = ""
     problem: Annotated[str, field("Description of the problem.", max_length=1000)] = ""
+    problem_message: Annotated[Message | None, field("Code and values of the problem.", since=2)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -183,7 +187,7 @@ class ReportTask(Command, frozen=True, kw_only=True):
         ):
             raise PreconditionFailed("generation-stale", f"the work on VM {self.vm} has ended already")
         if self.problem_code:
-            cancel_task(tx, self.vm, self.problem_code, self.problem)
+            cancel_task(tx, self.vm, self.problem_code, self.problem, self.problem_message)
         elif self.result is not None:
             complete_task(tx, self.vm, self.result)
         return {"vm": self.vm}

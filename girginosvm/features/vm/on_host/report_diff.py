@@ -8,7 +8,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import is_hung, not_responding
 from girginosvm.core.texts.messages import Message, message
-from girginosvm.core.texts.stored_messages import shorten
+from girginosvm.core.texts.stored_messages import as_value, shorten
 from girginosvm.core.texts.stored_texts import as_sentence
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.plan import guest_lacks
@@ -36,7 +36,7 @@ def build_report(
         problem = not_responding(vm.name)
     is_transient = problem is not None and problem.code in TRANSIENT_ERRORS
     if problem is not None and is_transient:
-        step = message("step.again", why=problem.detail)
+        step = message("step.again", why=as_value(problem.detail, problem.detail_message))
     processor = domain.processor if domain and domain.managed and vm.reports_processor else None
     return ReportVm(
         vm=vm.id,
@@ -51,6 +51,7 @@ def build_report(
         agent=bool(domain and domain.agent_connected),
         problem=problem.detail[:1000] if problem else "",
         problem_code=problem.code if problem else "",
+        problem_message=problem.reported_message if problem else None,
         failed_generation=vm.generation if problem and not is_transient else 0,
         disks_never_created=disks_never_created,
         lacks=guest_lacks(vm, domain) if vm.is_changeable else "",

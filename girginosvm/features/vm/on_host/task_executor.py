@@ -76,5 +76,7 @@ class TaskExecutor:
             if problem.code in TRANSIENT_ERRORS:
                 raise
             self._context.log.warning("vm.task-failed", vm=vm.name, code=problem.code, detail=problem.detail)
-            return report(problem_code=problem.code, problem=problem.detail[:1000])
+            return report(
+                problem_code=problem.code, problem=problem.detail[:1000], problem_message=problem.reported_message
+            )
         return report(result=result or {})

@@ -14,6 +14,7 @@ from girginosvm.features.cluster.commands import RaiseFeatureLevel
 from girginosvm.features.event.queries import VerifyEvents, events_of_entry
 from girginosvm.features.node.commands import ReportRelease
 from girginosvm.features.operation.commands import FailOperation
+from girginosvm.features.operation.queries import ShowOperation
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.commands import CreateVm
@@ -70,6 +71,11 @@ def test_task_has_event_at_its_request_and_at_its_end(cluster: Cluster):
 def test_failed_task_names_requester(cluster: Cluster):
     cluster.run(CreateSnapshot(vm=cluster.vm), ADA, "ticket 6")
     assert cluster.end_task(problem_code="disk-full", problem="no space") == [("vm.task-failed", *BY_ADA)]
+
+
+def test_operation_shows_reason(cluster: Cluster):
+    operation = cluster.engine.run(StopVm(vm=cluster.vm), reason="ticket 6")["operation"]
+    assert ShowOperation(operation=operation).fetch(cluster.engine.reader).why == "ticket 6"
 
 
 def test_clone_names_requester_at_source_and_clone(cluster: Cluster):

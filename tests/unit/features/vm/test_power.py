@@ -3,6 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import Invalid
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.operation.queries import ListOperations
 from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.vm.power import StartVm, StopVm
@@ -46,4 +47,5 @@ def test_replaced_operation_names_the_newer_request(engine: Engine) -> None:
     engine.run(StartVm(vm=vm))
     engine.run(StopVm(vm=vm))
     (start,) = [item for item in ListOperations().fetch(engine.reader).items if item.kind == "vm.start"]
-    assert start.problem == ErrorInfo("overtaken", "replaced by a newer request: vm.stop")
+    said = phrase("replaced by a newer request: {kind}", kind="vm.stop")
+    assert start.problem == ErrorInfo("overtaken", "replaced by a newer request: vm.stop", said)

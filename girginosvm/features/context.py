@@ -27,7 +27,7 @@ async def _no_doubt(was_running: bool) -> str:
 
 
 class NodeContext:
-    """The argument of every reconciler. Tests replace its parts."""
+    """Gives a reconciler or handler access to its node's host, database and log. Tests replace its parts."""
 
     def __init__(
         self,
@@ -95,9 +95,9 @@ class NodeContext:
         return self.settings.path("serial", f"{vm}.log")
 
     def load_history_path(self, vm: str) -> Path:
-        """The path of the past load of a VM, or without one that of the host."""
+        """Return the path of the file with a VM's past load, or with the host's if ``vm`` is empty."""
         return self.settings.path("metrics", vm or "host")
 
     def host_path(self, path: str) -> str:
-        """The path of a pool or disk on the host. In test environments, directories are below another root."""
+        """Return the path of a pool or disk on the host. In test environments, directories are below another root."""
         return path_on_host(path, self.settings.root)

@@ -21,7 +21,10 @@ AnswerT = TypeVar("AnswerT")
 async def ask_node(
     context: NodeContext, node: str, request: AgentRequest, actor: Actor, kind: type[AnswerT], *, timeout_s: float = 5
 ) -> AnswerT:
-    """Send a GET request. Raises the problem that the node returns, or Unavailable ``node-unreachable``."""
+    """Send a GET request to another node in the name of ``actor``, and return its answer.
+
+    Raises the problem that the node returns, or Unavailable ``node-unreachable``.
+    """
     values = msgspec.structs.asdict(request)
     query = urlencode({name: value for name, value in values.items() if name not in request.action.path_fields})
     forwarded = ForwardedRequest(actor=actor, path=f"{request.action.path.format(**values)}?{query}")

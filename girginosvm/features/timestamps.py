@@ -21,6 +21,6 @@ def parse_time_ms(text: str) -> int:
 
 
 def calendar_day(time_ms: int) -> tuple[int, int, int]:
-    """Month, day and weekday in UTC. Monday is 1."""
+    """Return the month, day and weekday of a time in UTC. Monday is 1."""
     moment = datetime.fromtimestamp(time_ms // 1000, UTC)
     return moment.month, moment.day, moment.isoweekday()

@@ -50,12 +50,12 @@ class WorkQueue:
         return subject in self._backing_off
 
     def keep_running(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
-        """Start a task, unless the subject is active."""
+        """Start a task for a subject, unless it has one that is running or backing off."""
         if subject not in self._tasks:
             self.submit(subject, work)
 
     def submit(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
-        """Start a task. Raises ValueError when the subject is active."""
+        """Start a task for a subject. Raises ValueError if it has one that is running or backing off."""
         if subject in self._tasks:
             raise ValueError(f"{subject} has a piece of work under way")
         task = self._tasks[subject] = self._group.create_task(self._run(subject, work))

@@ -18,16 +18,17 @@ import apsw
 
 from girginosvm.core.logger import Logger
 
-# 16 MiB of write-ahead log: pages that many commands change are copied and flushed only once.
+# A checkpoint is due after 16 MiB of write-ahead log, so that pages which many commands change are copied and flushed
+# only once.
 _CHECKPOINT_PAGES: Final = 4000
 _RETRY_PAGES: Final = 500  # after an incomplete checkpoint
 _BUSY_TIMEOUT_MS: Final = 5000
-_WAIT_FOR_READERS_MS: Final = 100  # nothing is applied meanwhile
+_WAIT_FOR_READERS_MS: Final = 100  # short, because nothing is applied meanwhile
 _REWRITE_BLOCK_BYTES: Final = 1024 * 1024
 
 
 class Checkpoints:
-    """The checkpoints of the writing connection. Use it in the thread that writes."""
+    """Runs the checkpoints of the writing connection. Use it only in the thread that writes."""
 
     def __init__(self, db: apsw.Connection, path: Path, log: Logger) -> None:
         self._db, self._log = db, log
@@ -44,13 +45,16 @@ class Checkpoints:
         return int(apsw.SQLITE_OK)
 
     def run_if_due(self) -> None:
-        """Call after a commit. Copies the pages when there are enough, as far as no reader needs the old ones."""
+        """Run a checkpoint if the write-ahead log has grown enough.
+
+        Call this after each commit. Pages are copied only as far as no reader needs the old ones.
+        """
         if self._wal_pages >= self._next_checkpoint_pages:
             is_complete = self._run(apsw.SQLITE_CHECKPOINT_PASSIVE)
             self._next_checkpoint_pages = _CHECKPOINT_PAGES if is_complete else self._wal_pages + _RETRY_PAGES
 
     def run_fully(self) -> bool:
-        """Make all commits durable. False if a reader or the disk prevents it."""
+        """Make all commits durable. Returns False if a reader or the disk prevents it."""
         if self._run(apsw.SQLITE_CHECKPOINT_PASSIVE):
             return True
         self._db.set_busy_timeout(_WAIT_FOR_READERS_MS)
@@ -78,9 +82,10 @@ class Checkpoints:
         return pages == copied
 
     def _rewrite_wal(self) -> None:
-        """Write the same bytes again, so that the next flush has something to write. Readers notice nothing.
+        """Write the write-ahead log again unchanged, so that the next flush has something to write.
 
-        Closing a file releases the process's locks on it (fcntl(2)), but SQLite has its locks on the other two files.
+        Readers notice nothing. Closing a file releases the process's locks on it (fcntl(2)), but SQLite has its locks
+        on the other two files.
         """
         try:
             file = os.open(self._wal, os.O_RDWR | os.O_CLOEXEC)

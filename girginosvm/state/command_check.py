@@ -19,13 +19,16 @@ from girginosvm.state.schema_changes import SchemaChanges, SchemaStep
 
 
 class CommandChecker:
-    """Knows the commands, schema changes and the highest feature level of this release. Thread-safe."""
+    """Checks commands against the commands, schema changes and feature levels that this release knows.
+
+    It is thread-safe.
+    """
 
     def __init__(self, commands: Mapping[str, type[Command]], schema: SchemaChanges, supported_level: int) -> None:
         self._commands, self._schema, self._supported_level = commands, schema, supported_level
 
     def reject_reason(self, data: bytes) -> str:
-        """Why this command must not be appended; "" if it may be."""
+        """Return why a command must not be appended to the log, or an empty text if it may be."""
         if len(data) > codec.MAX_COMMAND_BYTES:
             return f"command too large: {len(data):,} bytes"
         try:

@@ -94,7 +94,7 @@ class EntryExecutor:
         return ExecutedEntry(outcomes, chain, self._level, tuple(sorted(self._changed_tables - _INTERNAL_TABLES)))
 
     def recorded_outcome(self, data: bytes, applied_index: int) -> bytes:
-        """The recorded result of a command in an entry that was applied before."""
+        """Return the recorded result of a command in an entry that was applied before."""
         try:
             request_id = codec.decode_envelope(data).request_id
         except msgspec.MsgspecError:
@@ -138,7 +138,7 @@ class EntryExecutor:
         return tuple(outcomes), head.hash
 
     def _execute_directly(self, data: bytes, entry: Entry, head: ChainHead) -> tuple[bytes, ChainHead]:
-        """Execute a command that is new and succeeds. ``_NeedsSavepoint`` in all other cases."""
+        """Execute a command that is new and succeeds. Raises ``_NeedsSavepoint`` in all other cases."""
         try:
             envelope = codec.try_decode_envelope(data)
             if envelope is None or idempotency.check_request_id(envelope.request_id, entry.timestamp_ms) is not None:
@@ -240,7 +240,7 @@ class EntryExecutor:
         return command.apply(tx)
 
     def _roll_back_command(self, envelope: Envelope, entry: Entry, error: Exception) -> bytes:
-        """Roll back to the savepoint. Returns the problem as result, ``internal-error`` for a bug."""
+        """Roll a failed command back, and return its problem as the result, or ``internal-error`` for a bug."""
         execute_control(self._db, "ROLLBACK TO command")
         if isinstance(error, Problem):
             try:

@@ -57,7 +57,7 @@ def append_events(db: apsw.Connection, tx: Tx, head: ChainHead) -> ChainHead:
 
 
 def next_hash(previous: bytes, row: tuple[Any, ...]) -> bytes:
-    """The hash of an event."""
+    """Return the hash of an event, from the hash of the previous event and its own row."""
     return hashlib.sha256(previous + msgspec.msgpack.encode(row)).digest()
 
 
@@ -83,15 +83,15 @@ class ChainCheck(NamedTuple):
 
 
 def pruned_position(db: apsw.Connection) -> ChainPosition:
-    """The last event that was deleted because of its age."""
-    if not fetch_all(db, "SELECT 1 FROM sqlite_schema WHERE name = 'event_anchor'"):  # before it is created
+    """Return the position of the last event that was deleted because of its age."""
+    if not fetch_all(db, "SELECT 1 FROM sqlite_schema WHERE name = 'event_anchor'"):  # the table does not exist yet
         return ChainPosition()
     rows = fetch_all(db, "SELECT log_index, n, chain, events FROM event_anchor")
     return ChainPosition(*rows[0].values()) if rows else ChainPosition()
 
 
 def _pruning_is_recorded(db: apsw.Connection, pruned: ChainPosition) -> bool:
-    """The newest event about a deletion has the same position."""
+    """Return whether the newest event about a deletion names the position ``pruned``."""
     if not pruned.log_index:
         return True
     rows = fetch_all(

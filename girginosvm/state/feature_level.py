@@ -22,7 +22,7 @@ def active_level(db: apsw.Connection) -> int:
 
 
 def check_supported(db: apsw.Connection, supported: int) -> None:
-    """Conflict ``level-newer`` if the database has a higher level than this release supports."""
+    """Raise Conflict ``level-newer`` if the database has a higher level than this release supports."""
     active = active_level(db)
     if active > supported:
         raise Conflict(
@@ -37,7 +37,7 @@ def check_supported(db: apsw.Connection, supported: int) -> None:
 
 
 def check_required_level(envelope: Envelope, active: int) -> None:
-    """Conflict ``level-low`` if a command needs a higher level than the active one.
+    """Raise Conflict ``level-low`` if a command needs a higher level than the active one.
 
     All nodes decide the same, whether they know the command or not.
     """
@@ -56,7 +56,7 @@ def check_required_level(envelope: Envelope, active: int) -> None:
 
 
 def raise_to(db: apsw.Connection, level: int, supported: int) -> None:
-    """Set the active level. UpgradeRequired if this release does not support it."""
+    """Set the active level. Raises UpgradeRequired if this release does not support it."""
     if level > supported:
         raise UpgradeRequired(
             f"the cluster has feature level {level}, but this release supports only {supported}: upgrade this node"

@@ -1,4 +1,4 @@
-"""Digests of tables and rows. Two members at the same index must have the same.
+"""Computes digests of tables and rows. Two members at the same log index must have the same digests.
 
 All tables count: everything in the database comes from the log. Rows are hashed as msgpack in the order of their key,
 so the layout of the file and the order of writing make no difference.

@@ -17,9 +17,10 @@ RESULT_RETENTION_MS: Final = 24 * 3600 * 1000
 
 
 def find_result(db: apsw.Connection, envelope: Envelope, index: int) -> Outcome | None:
-    """The recorded result of a request with the same id, or with the same actor and idempotency key. None if it is new.
+    """Return the recorded result of a repeated request, or None if the request is new.
 
-    The result is a problem if the two requests differ. ``index``: the log entry of the repeated request.
+    A request is repeated if an earlier one had the same ID, or the same actor and idempotency key. The result is a
+    problem if the two requests differ. ``index`` is the log entry of the repeated request.
     """
     rows = fetch_all(db, "SELECT * FROM request WHERE request_id = ?", (envelope.request_id,))
     if not rows and envelope.idempotency_key:
@@ -35,7 +36,7 @@ def find_result(db: apsw.Connection, envelope: Envelope, index: int) -> Outcome 
 
 
 def check_request_id(request_id: str, at_ms: int) -> Problem | None:
-    """Why a request without recorded result must not be executed at ``at_ms``; None if it may be."""
+    """Return why a request without a recorded result must not be executed at ``at_ms``, or None if it may be."""
     try:
         created_ms = ids.uuid7_timestamp_ms(request_id)
     except ValueError as error:
@@ -52,7 +53,7 @@ def check_request_id(request_id: str, at_ms: int) -> Problem | None:
 
 
 def save_result(db: apsw.Connection, envelope: Envelope, outcome: bytes, at_ms: int) -> None:
-    """Record the result of a request. apsw.ConstraintError if there is one already."""
+    """Record the result of a request. Raises apsw.ConstraintError if there is one already."""
     # If the client's clock is ahead, the result is kept until the request is stale. So it can never be executed twice.
     created_ms = max(at_ms, ids.uuid7_timestamp_ms(envelope.request_id))
     db.execute(

@@ -49,7 +49,10 @@ class CommandDecoder:
 
 
 def unknown_fields(body: bytes | msgspec.Raw, kind: type[msgspec.Struct], *, without: tuple[str, ...] = ()) -> str:
-    """Names of the fields in ``body`` that ``kind`` does not have, or that are in ``without``; "" for none."""
+    """Return the names of the fields in ``body`` that ``kind`` does not have, or that are in ``without``.
+
+    The text is empty if there are none.
+    """
     try:
         names = msgspec.msgpack.decode(body, type=dict[str, msgspec.Raw])
     except msgspec.MsgspecError:
@@ -58,5 +61,5 @@ def unknown_fields(body: bytes | msgspec.Raw, kind: type[msgspec.Struct], *, wit
 
 
 def unknown_nested_field(error: Exception) -> str:
-    """The unknown field in a nested struct; msgspec reports it only in the text of its error."""
+    """Return the unknown field of a nested struct that an error is about. msgspec names it only in the text."""
     return str(error).partition("contains unknown ")[2]

@@ -34,7 +34,7 @@ _LOWER_CASE_FIELDS: Final = frozenset(
 )
 # Another condition inside a value: the user has not separated them with a comma.
 _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>)")
-# Removed from both ends of a value; no stored value begins or ends with them.
+# These characters are removed from both ends of a value. No stored value begins or ends with them.
 _SPACES_AND_QUOTES: Final = " \t\r\n\u00a0\"'“”‘’"
 
 
@@ -198,7 +198,7 @@ def _parse_number(field: str, value: int | str) -> int | float:
 
 
 def _parse_time_ms(field: str, value: str) -> int | str:
-    """Times are RFC 3339 in requests and integer milliseconds in the database. Accepts both."""
+    """Convert a time in a filter to milliseconds, as the database has it. It is RFC 3339, or milliseconds already."""
     if re.fullmatch(r"[0-9]{1,18}", value):
         return value
     try:
@@ -214,12 +214,15 @@ def _parse_time_ms(field: str, value: str) -> int | str:
 
 
 def _is_text(text: str) -> bool:
-    """SQLite can store the text: no NUL, which ends it, and no single surrogate, which has no UTF-8."""
+    """Return whether SQLite can store a text.
+
+    It cannot store NUL, which ends a text, or a single surrogate, which has no UTF-8.
+    """
     return "\0" not in text and not any("\ud800" <= character <= "\udfff" for character in text)
 
 
 def _query_digest(request: ListQuery) -> str:
-    """Identifies sort order and filter: a cursor is valid only for the same ones."""
+    """Return a digest of the sort order and the filter of a list. A cursor is valid only for the same ones."""
     return hashlib.sha256(msgspec.json.encode([request.sort, request.filter])).hexdigest()[:16]
 
 

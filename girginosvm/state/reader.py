@@ -65,7 +65,7 @@ class Reader(Database):
         self.role = Role.ADMIN  # of the user: queries leave out what the role may not read
 
     def _read_position(self) -> _Position:
-        """Read only on demand: many queries do not need it."""
+        """Read the position of this state in the log on first use, since many queries do not need it."""
         if self._position is None:
             self._position = _Position._make(next(iter(self._db.execute(_POSITION))))
         return self._position
@@ -77,12 +77,12 @@ class Reader(Database):
 
     @property
     def log_time_ms(self) -> int:
-        """The timestamp of that entry."""
+        """The timestamp of the last log entry in this state."""
         return self._read_position().at_ms
 
     @property
     def incarnation(self) -> str:
-        """Changes when the cluster is recovered: indexes of different incarnations cannot be compared."""
+        """The incarnation of the cluster. It changes with a recovery, since indexes from before cannot be compared."""
         return self._read_position().incarnation
 
     @property
@@ -107,7 +107,7 @@ class Reader(Database):
         return pruned_position(self._db).event_count
 
     def integrity_error(self) -> str:
-        """What SQLite finds wrong with the file (PRAGMA quick_check); "" for nothing. Reads the whole file."""
+        """Return what SQLite finds wrong with the file (PRAGMA quick_check), or an empty text. Reads the whole file."""
         try:
             rows = self._db.execute("PRAGMA quick_check(3)").fetchall()
         except (apsw.CorruptError, apsw.NotADBError) as error:
@@ -143,7 +143,8 @@ class ReaderPool:
             self._inline_connection = self._open_inline_connection()
         self._inline_deadline_s = time.monotonic() + MAX_INLINE_READ_S
         try:
-            # Changes with every commit of another connection (SQLite, PRAGMA data_version); this one commits nothing.
+            # The version changes with every commit of another connection (SQLite, PRAGMA data_version). This connection
+            # commits nothing.
             version = self._inline_connection.pragma("data_version") if cache_key is not None else 0
             if cache_key is not None and version == self._cache_version and cache_key in self._cache:
                 cached: T = self._cache[cache_key]
@@ -167,7 +168,7 @@ class ReaderPool:
     async def read(self, fetch: Callable[[Reader], T], *, deadline_s: float = 5.0) -> T:
         """Run ``fetch`` in one read transaction in a thread.
 
-        Unavailable ``read-slow`` after the deadline. SQLite is interrupted then, so slow reads cannot block all
+        Raises Unavailable ``read-slow`` after the deadline. SQLite is interrupted then, so slow reads cannot block all
         threads.
         """
         loop = asyncio.get_running_loop()

@@ -69,10 +69,10 @@ class Database:
         return self._db.table_exists("main", table)
 
     def column_names(self, table: str) -> tuple[str, ...]:
-        """Return the columns that a table has at the active level. Commands may not ask with a pragma."""
+        """Return the columns that a table has at the active level. This uses no pragma, since commands may not."""
         return tuple(self.all(f"SELECT {table}.* FROM (SELECT 1) LEFT JOIN {table} ON 0")[0])
 
 
 def to_record(kind: type[R], row: Row) -> R:
-    """Convert a row. SQLite has no booleans, so 0 and 1 become those where the field is a ``bool``."""
+    """Convert a row to a record. SQLite has no booleans, so 0 and 1 become those where the field is a ``bool``."""
     return msgspec.convert(row, kind, strict=False)

@@ -114,7 +114,7 @@ def _copied_tables(
 
 
 def _rows_of(db: Reader | Tx, table: str, vm: str) -> list[Row]:
-    """Return the rows sorted by all columns, which is the same order on every node."""
+    """Return the rows of a VM in a table, sorted by all columns, which is the same order on every node."""
     positions = ", ".join(str(n + 1) for n in range(len(db.column_names(table))))
     return db.all(f"SELECT * FROM {table} WHERE vm = ? ORDER BY {positions}", (vm,))
 

@@ -6,8 +6,8 @@ table ``migration``). All later changes, of these and of all other tables, are s
 
 from typing import Final
 
-# Never changed: all releases must begin with the same tables. The newest hash of the event chain is stored with the
-# index, so that missing events at the end are detected.
+# These tables are never changed here: all releases must begin with the same ones. The newest hash of the event chain is
+# stored with the index, so that missing events at the end are detected.
 BOOTSTRAP: Final = """
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,

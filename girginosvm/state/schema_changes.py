@@ -47,12 +47,12 @@ class MigrateSchema(Command, frozen=True, kw_only=True):
     steps: tuple[SchemaStep, ...]
 
     def apply(self, tx: Any) -> object:
-        """Never called: the state machine runs the steps, since only it knows them."""
+        """Raise TypeError. The state machine runs the steps itself, since only it knows them."""
         raise TypeError("the state machine runs MigrateSchema")
 
 
 def checksum(step: SchemaChange) -> str:
-    """SHA-256 of the step's SQL. A released step is never edited."""
+    """Return the SHA-256 of a step's SQL, which detects an edit. A released step must never be edited."""
     return hashlib.sha256(step.sql.encode()).hexdigest()
 
 
@@ -67,7 +67,7 @@ class SchemaChanges:
         }
 
     def initialize(self, db: apsw.Connection, incarnation: str, supported: int) -> None:
-        """Create the basic tables in an empty database. Conflict if this release cannot use an existing one."""
+        """Create the basic tables in an empty database. Raises Conflict if this release cannot use an existing one."""
         if not fetch_all(db, "SELECT 1 FROM sqlite_schema WHERE name = 'machine_state'"):
             with db:
                 db.execute(BOOTSTRAP)
@@ -78,8 +78,8 @@ class SchemaChanges:
     def check_known(self, db: apsw.Connection) -> None:
         """Check that this release has all steps that were run in the database.
 
-        Conflict ``schema-changed`` if it has another version of one, ``schema-newer`` if it does not have one: an older
-        release must not write tables that it does not know.
+        Raises Conflict ``schema-changed`` if it has another version of one, and ``schema-newer`` if it does not have
+        one: an older release must not write tables that it does not know.
         """
         known_numbers = {(step.feature, step.number) for step in self._steps}
         unknown = [step for step in _applied_steps(db) if step not in self._steps]
@@ -93,7 +93,7 @@ class SchemaChanges:
             raise Conflict("schema-newer", f"the database was changed by a newer release: migrations {names}")
 
     def any_applied(self, db: apsw.Connection) -> bool:
-        """A step has run, so there are tables for the commands of features."""
+        """Return whether any step has run, so that there are tables for the commands of features."""
         return bool(fetch_all(db, "SELECT 1 FROM migration LIMIT 1"))
 
     def pending(self, db: apsw.Connection, level: int) -> tuple[SchemaStep, ...]:
@@ -112,8 +112,8 @@ class SchemaChanges:
     def run(self, db: apsw.Connection, steps: Iterable[SchemaStep]) -> tuple[str, ...]:
         """Run steps inside the caller's transaction and return the names of those that ran.
 
-        Steps that have run already are skipped: two leaders may have proposed the same. ApplyHalted if this release
-        does not have a step, if a step before it is missing, or if it fails.
+        Steps that have run already are skipped: two leaders may have proposed the same. Raises ApplyHalted if this
+        release does not have a step, if a step before it is missing, or if it fails.
         """
         ran: list[str] = []
         for step in steps:

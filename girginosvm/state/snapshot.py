@@ -24,13 +24,13 @@ _PAGES_PER_STEP: Final = 1024
 
 
 def applied_position(db: apsw.Connection) -> AppliedPosition:
-    """The last entry in a database."""
+    """Return the index, term and time of the last log entry that a database has applied."""
     row = fetch_all(db, "SELECT applied_index, applied_term, at_ms FROM machine_state")[0]
     return AppliedPosition(int(row["applied_index"]), int(row["applied_term"]), int(row["at_ms"]))
 
 
 def page_size(db: apsw.Connection) -> int:
-    """Page size in bytes. A copy with another one cannot be installed into a database in WAL mode."""
+    """Return the page size in bytes. A copy with another page size cannot be installed into a database in WAL mode."""
     return int(fetch_all(db, "SELECT page_size FROM pragma_page_size")[0]["page_size"])
 
 
@@ -42,7 +42,7 @@ def _database_size(db: apsw.Connection) -> int:
 def copy_to(database: Path, target: Path) -> AppliedPosition:
     """Copy ``database`` durably into the new file ``target``. May run in another thread than the one that writes.
 
-    OSError or apsw.Error if it fails, also if the disk would have no space left for the journal.
+    Raises OSError or apsw.Error if it fails, also if the disk would have no space left for the journal.
     """
     source = open_reader(database)
     try:
@@ -67,7 +67,7 @@ def copy_to(database: Path, target: Path) -> AppliedPosition:
 
 
 def open_snapshot(path: Path) -> apsw.Connection:
-    """Open a copy for reading. SnapshotRejected if it is not an intact state database."""
+    """Open a copy for reading. Raises SnapshotRejected if it is not an intact state database."""
     flags = apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI
     try:
         # Immutable: SQLite creates no locks and no other files.

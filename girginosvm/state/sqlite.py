@@ -91,7 +91,7 @@ class SqlAuthorizer:
         self.in_command = False
 
     def __call__(self, operation: int, first: str | None, second: str | None, *_: Any) -> int:
-        """SQLITE_OK or SQLITE_DENY (sqlite3_set_authorizer)."""
+        """Return SQLITE_OK or SQLITE_DENY for one operation of a statement (sqlite3_set_authorizer)."""
         if operation == sqlite3.SQLITE_FUNCTION and (second or "").lower() in _NONDETERMINISTIC_FUNCTIONS:
             return int(apsw.SQLITE_DENY)
         if operation in (sqlite3.SQLITE_ATTACH, sqlite3.SQLITE_DETACH):
@@ -113,10 +113,10 @@ def execute_control(db: apsw.Connection, sql: str) -> None:
 
 
 def open_writer(path: Path) -> apsw.Connection:
-    """The only connection that writes. Only the raft process opens it."""
+    """Open the only connection that writes. Only the raft process may call this."""
     path.parent.mkdir(parents=True, exist_ok=True)
     if not path.exists():
-        for wal_file in _wal_files(path):  # of a removed database: its content must not get into the new one
+        for wal_file in _wal_files(path):  # those of a removed database must not get into the new one
             wal_file.unlink(missing_ok=True)
     db = apsw.Connection(str(path), statementcachesize=_CACHED_STATEMENTS)
     restrict_to_owner(path)
@@ -160,7 +160,7 @@ def _wal_files(path: Path) -> tuple[Path, Path]:
 
 
 def open_reader(path: Path) -> apsw.Connection:
-    """A read-only connection. Any process may open any number."""
+    """Open a read-only connection. Any process may open any number of them."""
     db = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE, statementcachesize=_CACHED_STATEMENTS)
     db.set_busy_timeout(1000)
     for pragma in ("query_only=on", "trusted_schema=off", "cache_size=-8000"):

@@ -44,9 +44,10 @@ from girginosvm.state.tx import founding_incarnation
 def open_state_machine(
     path: Path, registry: Registry, log: Logger, *, incarnation: str, node: str = ""
 ) -> SqliteStateMachine:
-    """The state machine with the database ``path``.
+    """Open the state machine with the database at ``path``.
 
-    HostError ``database-damaged`` if the file is damaged, ``database-closed`` if the host does not allow to open it.
+    Raises HostError ``database-damaged`` if the file is damaged, and ``database-closed`` if the host does not allow to
+    open it.
     """
     try:
         return SqliteStateMachine(path, registry, log, incarnation=incarnation, node=node)
@@ -130,7 +131,7 @@ class SqliteStateMachine:
             return self._schema.pending(self._db, level)
 
     def dry_run_schema_steps(self, steps: Iterable[SchemaStep]) -> None:
-        """Run schema changes and roll them back. Conflict ``migration-failed`` if they fail.
+        """Run schema changes and roll them back. Raises Conflict ``migration-failed`` if they fail.
 
         Nothing is applied meanwhile, so this shows how long the real run will block.
         """
@@ -155,7 +156,7 @@ class SqliteStateMachine:
             return self._applied_index if self._checkpoints.run_fully() else 0
 
     def snapshot(self, path: Path) -> AppliedPosition:
-        """Copy the state into the new file ``path``, in any thread. OSError or apsw.Error if that fails."""
+        """Copy the state into the new file ``path``, in any thread. Raises OSError or apsw.Error if that fails."""
         return copy_to(self._path, path)
 
     def install(self, path: Path) -> AppliedPosition:

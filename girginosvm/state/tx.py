@@ -25,7 +25,10 @@ from girginosvm.state.sqlite import fetch_all
 
 @cache
 def _insert_statement(table: str, columns: tuple[str, ...]) -> str:
-    """Cached: names come from the code, so there are as many statements as inserts in it."""
+    """Return the INSERT statement for these columns of a table.
+
+    The cache needs no limit: the names come from the code, so there are only as many statements as inserts in it.
+    """
     return f"INSERT INTO {table} ({', '.join(columns)}) VALUES ({', '.join('?' * len(columns))})"
 
 
@@ -76,7 +79,10 @@ class Tx(Database):
 
     @contextmanager
     def as_version(self, version: int) -> Iterator[None]:
-        """For a command that applies another one, whose versions are counted separately."""
+        """Set ``version`` within a block.
+
+        A command needs this to apply another one, whose versions are counted separately.
+        """
         envelope, self._envelope = self._envelope, msgspec.structs.replace(self._envelope, version=version)
         try:
             yield
@@ -119,7 +125,7 @@ class Tx(Database):
     def raise_level(self, level: int, steps: Iterable[Any]) -> tuple[str, ...]:
         """Raise the feature level and run its schema changes, ``steps`` (``SchemaStep``). Returns those that ran.
 
-        ApplyHalted on a node whose release does not have them.
+        Raises ApplyHalted on a node whose release does not have them.
         """
         return self._raise_level(level, steps)
 
@@ -148,7 +154,7 @@ class Tx(Database):
         self.events.add(Event(kind, subject, encode_message(text, self.level), {}, is_fallback=True))
 
     def prune_events(self, before_ms: int, limit: int) -> PruneResult | None:
-        """Delete the oldest events, those before ``before_ms``, at most ``limit``. None if there were none.
+        """Delete at most ``limit`` of the oldest events from before ``before_ms``. Returns None if there were none.
 
         The position of the last deleted event is kept, so that the chain can still be verified
         (``event_chain.pruned_position``).

@@ -1,4 +1,4 @@
-"""Choose which members vote, and the next change towards it. Pure.
+"""Chooses which members vote, and the next change towards that. Pure.
 
 There are 1, 2, 3 or 5 voters. Two voters tolerate no failure. An even number above two needs more voters for each write
 and tolerates no more failures than the odd number below it, so it exists only during a change: from three voters on,
@@ -69,7 +69,10 @@ def target_voter_count(members: int) -> int:
 
 
 def next_voter_change(candidates: tuple[VoterCandidate, ...], *, leader: str) -> VoterChange | None:
-    """The leader's next change of voters, or None. ``candidates``: members that stay. The leader keeps its vote."""
+    """Return the next change of voters that the leader should make, or None.
+
+    ``candidates`` are the members that stay in the cluster. The leader keeps its vote.
+    """
     available = [candidate for candidate in candidates if not candidate.is_lost]
     voters = [candidate for candidate in available if candidate.is_voter]
     ready = [candidate for candidate in available if candidate.is_ready and not candidate.is_voter]
@@ -104,7 +107,10 @@ def _promote_next(ready: list[VoterCandidate], voters_by_domain: Counter[str], r
 def _rebalance_domains(
     demotable: list[VoterCandidate], ready: list[VoterCandidate], voters_by_domain: Counter[str]
 ) -> VoterChange | None:
-    """Add a voter from a domain that has at least two voters fewer than the fullest. The surplus is demoted next."""
+    """Add a voter from a domain that has at least two voters fewer than the fullest one.
+
+    That leaves one voter too many, and the next change demotes it.
+    """
     most = max((voters_by_domain[voter.failure_domain] for voter in demotable), default=0)
     better = [candidate for candidate in ready if voters_by_domain[candidate.failure_domain] + 2 <= most]
     if not better:

@@ -93,7 +93,10 @@ async def _export(context: NodeContext, request: requests.ExportMetrics, actor: 
 
 
 def _format_all(name: str, rows: list[Row], counters: dict[str, Counters]) -> list[str]:
-    """Takes 0.1 s for 10,000 VMs, which is too long for the event loop."""
+    """Format the counters of the host and of its VMs.
+
+    Run this in a thread: it takes 0.1 s for 10,000 VMs, which is too long for the event loop.
+    """
     node = {"node": name}
     vms = [(row | node, counters[row["id"]]) for row in rows if row["id"] in counters]
     return [*format_metrics("node", [(node, counters[""])]), *format_metrics("vm", vms)]

@@ -1,4 +1,4 @@
-"""The past load of a host or VM: a file of fixed size with a ring of averages for each range.
+"""Stores the past load of a host or VM in a file of fixed size, with a ring of averages for each range.
 
 A record has the time of its step, so one from an earlier turn of the ring, or a damaged one, is a gap.
 """
@@ -50,7 +50,7 @@ def append(path: Path, time_s: int, load: Load) -> None:
 
 
 def read(path: Path, time_s: int, span: Range) -> LoadHistory:
-    """The steps up to this time. Without a file all of them are gaps."""
+    """Return the averages of a range for the steps up to ``time_s``. Without a file all of them are gaps."""
     ring, data = _RINGS[span], path.read_bytes() if path.exists() else b""
     times = [(time_s // ring.step_s - age) * ring.step_s for age in reversed(range(ring.steps))]
     records = [_decode(data[ring.offset(each) : ring.offset(each) + _RECORD.size], each) for each in times]

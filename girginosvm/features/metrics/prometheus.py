@@ -22,8 +22,10 @@ _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
 def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> Iterator[str]:
-    """The text of one metric after the other. ``kind`` is ``node`` or ``vm``. ``subjects`` has the labels and the
-    counters of each."""
+    """Yield the text of one metric after the other.
+
+    ``kind`` is ``node`` or ``vm``. ``subjects`` has the labels and the counters of each node or VM.
+    """
     labels = [",".join(f'{key}="{text.translate(_ESCAPES)}"' for key, text in each.items()) for each, _ in subjects]
     for suffix, field, divisor, description in _METRICS:
         name = f"girginosvm_{kind}_{suffix}"

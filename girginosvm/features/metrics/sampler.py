@@ -26,7 +26,10 @@ class _Sample(NamedTuple):
 
 
 def load_between(old: Counters, new: Counters, seconds: float) -> Load | None:
-    """None if a counter has gone back, as after a restart of the VM or the removal of a disk."""
+    """Return the average load between two readings of the counters.
+
+    Returns None if a counter has gone back, as after a restart of the VM or the removal of a disk.
+    """
     names = ("cpu_ns", "read_bytes", "written_bytes", "received_bytes", "sent_bytes")
     cpu_ns, *rates = ((getattr(new, name) - getattr(old, name)) / seconds for name in names)
     if min(cpu_ns, *rates) < 0:
@@ -41,7 +44,7 @@ def _loads(old: _Sample, new: _Sample) -> dict[str, Load]:
 
 
 def present_loads(context: NodeContext) -> dict[str, Load]:
-    """The last result of the sampler by VM id, unless it is old."""
+    """Return the loads that the sampler has last measured, by VM ID. They are empty if that was over a minute ago."""
     try:
         data = context.settings.runtime_path("load").read_bytes()
     except FileNotFoundError:
@@ -51,7 +54,10 @@ def present_loads(context: NodeContext) -> dict[str, Load]:
 
 
 class Sampler:
-    """A failure, such as a full disk, leaves a gap and has no other effect."""
+    """Measures the load of the host and its VMs every ten seconds, and stores it in files.
+
+    A failure, such as a full disk, leaves a gap and has no other effect.
+    """
 
     name = "metrics"
     watched_tables = ()

@@ -26,7 +26,7 @@ from girginosvm.features.node.placement_types import (
 # cannot reach a node (``UNREACHABLE_AFTER_MS``).
 REPORT_TIMEOUT_MS: Final = 180_000
 UNREACHABLE_AFTER_MS: Final = 5_000
-# Results that are stored for one VM. Further nodes are counted.
+# So many results are stored for one VM. Further nodes are only counted.
 MAX_REASONS: Final = 12
 # Why a node cannot take a VM, in the order of the checks.
 FILTERS: Final = (
@@ -77,7 +77,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def failure_domain(self) -> str:
-        """Its failure domain, or the node alone when it has none."""
+        """The failure domain of the node. A node without one counts as a domain of its own."""
         return f"domain {self.domain}" if self.domain else f"node {self.id}"
 
 
@@ -116,7 +116,7 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
 
 
 def main_reason(results: tuple[CandidateResult, ...]) -> str:
-    """The code of the error when no node can take the VM: the latest filter that any node has reached."""
+    """Return the error code for a VM that no node can take: the latest filter that any node has reached."""
     codes = {result.code for result in results}
     return next(code for code in reversed(FILTERS) if code in codes)
 
@@ -133,7 +133,7 @@ def summarize(results: tuple[CandidateResult, ...]) -> tuple[CandidateResult, ..
 
 
 def explain(results: tuple[CandidateResult, ...]) -> str:
-    """All reasons in one text."""
+    """Return the reasons of all nodes as one text."""
     return "; ".join(
         f"node {result.name} {result.text}" if result.node else result.text for result in summarize(results)
     )
@@ -180,7 +180,7 @@ def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple
 
 
 def _memory_share(request: PlacementRequest, node: Candidate) -> int:
-    """Memory provisioned to VMs, the new one included, in millionths of the node's memory."""
+    """Return the memory provisioned to a node's VMs, the new one included, in millionths of the node's memory."""
     return (node.provisioned_bytes + request.memory_bytes) * 1_000_000 // max(1, node.memory_bytes - node.reserve_bytes)
 
 

@@ -60,7 +60,7 @@ class CandidateResult(msgspec.Struct, frozen=True):
 
 
 def candidate_result(node: str, name: str, code: str, message: PlacementMessage | None) -> CandidateResult:
-    """A result with its message. Results beyond the first ones have none."""
+    """Return the result for one node. ``message`` is None for the nodes that are only counted."""
     return (
         CandidateResult(node, name, code, message.text, message.code, message.values)
         if message
@@ -69,8 +69,11 @@ def candidate_result(node: str, name: str, code: str, message: PlacementMessage 
 
 
 class PlacementResult(msgspec.Struct, frozen=True):
-    """``node`` is empty when no node can take the VM. ``candidates`` has the chosen node first, then the others that
-    can take the VM, best first, and then the rest by id."""
+    """The node that was chosen for a VM, with the result for every node.
+
+    ``node`` is empty if no node can take the VM. ``candidates`` has the chosen node first, then the others that can
+    take the VM, best first, and then the rest by ID.
+    """
 
     node: str
     candidates: tuple[CandidateResult, ...]

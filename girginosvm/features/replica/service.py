@@ -11,19 +11,19 @@ from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-# The ports of the manual. Each replicated VM needs one on its nodes.
+# These are the ports that the manual names. Each replicated VM needs one on its nodes.
 PORTS: Final = range(7789, 7989)
 _FIRST_MINOR: Final = 1000
 _DEVICE_PREFIX: Final = "/dev/drbd"
 
 
 def device_path(minor: int) -> str:
-    """The block device that QEMU uses, on every node."""
+    """Return the path of a replicated disk's block device, which QEMU uses on every node."""
     return f"{_DEVICE_PREFIX}{minor}"
 
 
 def is_device(path: str) -> bool:
-    """Whether it is the block device of a replicated disk."""
+    """Return whether a path is the block device of a replicated disk."""
     return path.startswith(_DEVICE_PREFIX) and path.removeprefix(_DEVICE_PREFIX).isdigit()
 
 
@@ -38,7 +38,7 @@ def device_paths(db: Reader | Tx, vm: str) -> dict[int, str]:
 
 
 def uses_replicas(db: Reader | Tx, vm: str) -> bool:
-    """Whether the VM runs from replicated disks. While they are prepared or removed, it uses others."""
+    """Return whether a VM runs from replicated disks. While those are prepared or removed, it uses other disks."""
     devices = device_paths(db, vm)
     disks = db.all("SELECT n, path FROM vm_disk WHERE vm = ? ORDER BY n", (vm,)) if devices else []
     return any(devices.get(disk["n"]) == disk["path"] for disk in disks)
@@ -93,7 +93,10 @@ def end_protection(tx: Tx, vm: str) -> None:
 
 
 def discard_copy(tx: Tx, vm: str, node: str) -> None:
-    """Connect the copies again, and overwrite the one on ``node`` where they differ. Empty: overwrite neither."""
+    """Connect the copies again, and overwrite the one on ``node`` where they differ.
+
+    With an empty ``node`` neither copy is overwritten.
+    """
     tx.execute("UPDATE replica_set SET attempt = attempt + 1, discards = ? WHERE vm = ?", (node, vm))
 
 
@@ -113,7 +116,7 @@ def distrust_all_copies(tx: Tx) -> None:
 
 
 def remove_replicas(tx: Tx, vm: str) -> None:
-    """Let all nodes delete their copies."""
+    """Let all nodes delete their copies of a VM's disks."""
     tx.execute("UPDATE replica SET removing = 1 WHERE vm = ?", (vm,))
 
 
@@ -140,14 +143,17 @@ def require_no_replicas(tx: Tx, row: VmView) -> None:
 
 
 def require_local_disks(tx: Tx, row: VmView, what: str) -> None:
-    """Raise Conflict ``replica-exists``. ``what`` continues "the VM cannot"."""
+    """Raise Conflict ``replica-exists`` if the disks of a VM are replicated.
+
+    ``what`` completes "the VM cannot ..." in the error.
+    """
     if replica_nodes(tx, row.id):
         hint = f"end the replication for this: girginosvm ha unprepare {row.name}"
         raise Conflict("replica-exists", f"VM {row.name} cannot {what} while its disks are replicated", hint=hint)
 
 
 def free_port(tx: Tx, first: str, second: str) -> int:
-    """A port that no replicated VM uses on these nodes."""
+    """Return a port that no replicated VM uses on these two nodes. Raises ResourceExhausted if there is none."""
     rows = tx.all(
         "SELECT port FROM replica_set JOIN replica USING (vm) WHERE node IN (?, ?) ORDER BY vm, node", (first, second)
     )
@@ -161,7 +167,10 @@ def free_port(tx: Tx, first: str, second: str) -> int:
 
 
 def free_minor(tx: Tx) -> int:
-    """The lowest free number of a device. It is the same on every node, so that the VM can run on each."""
+    """Return the lowest free minor number for a DRBD device.
+
+    A disk has the same number on every node, so that the VM can run on each.
+    """
     row = tx.all(
         "SELECT used.minor + 1 AS minor FROM (SELECT ? AS minor UNION ALL SELECT minor FROM replica_disk) used "
         "WHERE NOT EXISTS (SELECT 1 FROM replica_disk d WHERE d.minor = used.minor + 1) ORDER BY used.minor LIMIT 1",

@@ -24,7 +24,7 @@ from girginosvm.features.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportReplicaRemoved
 
-# QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
+# The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
 _POWER_OFF_TIMEOUT_S: Final = 5.0
 _ANY_GENERATION: Final = sys.maxsize  # drivers refuse only a generation that is older than the domain's
 _SOURCE_RETRY_S: Final = 0.3
@@ -69,13 +69,14 @@ async def _run_protection_step(context: NodeContext, desired: DesiredReplica, st
             secret = context.decrypt(desired.spec.secret)
             await host.leases.ensure(msgspec.structs.replace(desired.lease, role=role, secret=secret))
         case plans.BeginProtection():
-            # The connection may have been lost before fencing was enabled.
+            # The copies are checked again, since their connection may have been lost before fencing was enabled.
             if any(replica.vm == vm and replica.has_current_secondary for replica in await host.replicas.observe()):
                 await context.propose(ReportProtected(vm=vm, node=context.node, epoch=desired.epoch))
         case plans.EndProtection(connected):
             await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=connected))
         case plans.StopGuest():
-            # Safety does not depend on it: the guest has no network, and this copy will be overwritten.
+            # A failure is ignored, since safety does not depend on this step: the guest has no network, and this copy
+            # will be overwritten.
             with contextlib.suppress(HostError, TimeoutError):
                 async with asyncio.timeout(_POWER_OFF_TIMEOUT_S):
                     await host.domains.power_off(vm, generation=_ANY_GENERATION)
@@ -120,8 +121,10 @@ async def _remove(context: NodeContext, desired: DesiredReplica) -> None:
 
 
 def _resolve_spec(spec: ReplicaSpec, context: NodeContext) -> ReplicaSpec:
-    """The specification for the driver: with the secret in clear text, and IP addresses instead of names. Blocks for a
-    look-up. Raises HostError ``address-unknown``."""
+    """Return the specification for the driver, with the secret in clear text and IP addresses instead of names.
+
+    The look-up of a name blocks. Raises HostError ``address-unknown``.
+    """
     nodes = tuple(msgspec.structs.replace(node, address=_ip_address(node.address)) for node in spec.nodes)
     return msgspec.structs.replace(spec, nodes=nodes, secret=context.decrypt(spec.secret))
 

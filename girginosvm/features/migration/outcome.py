@@ -14,12 +14,15 @@ _RETRY_S: Final = 0.5
 
 
 def host_shuts_down(context: NodeContext) -> HostError:
-    """The reason why no VM moves from or to a node whose host is shutting its guests down."""
+    """Return the error for a migration from or to a node whose host is shutting its guests down."""
     return HostError("live-migration-failed", f"the host of node {context.node_name} is shutting its guests down")
 
 
 async def propose_until_known(context: NodeContext, command: CompleteMigration | EndMigration) -> None:
-    """Repeat without a pause of the queue: until the log has the entry, the VM is paused or takes no requests."""
+    """Propose a command again and again until the log has it.
+
+    This avoids the growing pause of the work queue: until the log has the entry, the VM is paused or takes no requests.
+    """
     while True:
         try:
             await context.propose(command)
@@ -29,7 +32,7 @@ async def propose_until_known(context: NodeContext, command: CompleteMigration |
 
 
 async def end_migration(context: NodeContext, row: Migration, problem: Problem) -> None:
-    """The VM stays where it is."""
+    """Record in the log that a migration has failed with ``problem``, so that the VM stays where it is."""
     context.log.warning("migration.ended", vm=row.vm, code=problem.code, detail=problem.detail)
     report = EndMigration(
         vm=row.vm,

@@ -35,8 +35,11 @@ Generation = Annotated[int, field("Generation of the VM's desired state when it 
 
 
 def _migration(tx: Tx, vm: str, node: str, generation: int) -> Migration | None:
-    """The migration of a VM from or to ``node``, which must have sent the report. Each one has its own generation, so a
-    late report has no effect on a later migration."""
+    """Return the migration that a report of ``node`` is about, or None.
+
+    That node must have sent the report. Each migration has its own generation, so a late report has no effect on a
+    later migration.
+    """
     nodes.require_own_node(tx, node)
     return tx.load_one(
         Migration,
@@ -117,7 +120,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
                 tx, row.name, migration, used_replicas=used_replicas, uses_replicas=new[0].is_replicated
             )
             return {"accepted": True}
-        # DRBD takes two primaries that lose their connection for a split brain, although only one has written.
+        # The source's copy gives way in a conflict: DRBD takes two primaries that lose their connection for a split
+        # brain, although only one has written.
         replicas.discard_copy(tx, self.vm, self.node)
         names = {"source": nodes.node_name(tx, self.node), "target": nodes.node_name(tx, target)}
         operations.set_step(tx, self.vm, message("step.arrived", node=names["target"]))
@@ -187,7 +191,7 @@ class EndMigration(Command, frozen=True, kw_only=True):
 
 
 def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
-    """The disks of a VM that replaces them by others, and its saved memory."""
+    """Return the present disks of a VM and its files with saved memory, as leftovers of a completed migration."""
     disks = tuple(
         LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "" if disk.full_copy else disk.image)
         for disk in disks_of(tx, vm)
@@ -197,7 +201,10 @@ def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
 
 
 def _incomplete_disks(tx: Tx, migration: Migration, disks: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:
-    """The new disks of a VM that keeps its old ones. The nodes delete replicated disks by themselves."""
+    """Return the new disks of a failed migration as leftovers.
+
+    Replicated disks are left out, because their nodes delete them by themselves.
+    """
     image = tx.one("SELECT image FROM vm_disk WHERE vm = ? AND full_copy = 0 ORDER BY n LIMIT 1", (migration.vm,))
     base = image["image"] if image and migration.source != migration.target else ""
     return tuple(

@@ -1,4 +1,7 @@
-"""The command that copies a VM. The source has the task that copies the disks, and the clone one that waits for it."""
+"""The command that clones a VM.
+
+The source gets a task that copies the disks, and the clone gets a task that waits for the copies.
+"""
 
 from typing import Annotated
 
@@ -28,7 +31,7 @@ from girginosvm.state.tx import Tx
 
 
 class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
-    """The clone does not start from disks that are half copied. After a failure it is deleted."""
+    """Keeps a clone from starting until its disks are copied completely. If copying fails, the clone is deleted."""
 
     kind = "vm.clone"
     has_handler = False
@@ -44,7 +47,11 @@ class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
 
 
 class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
-    """``snapshot``: the one to copy from; empty: the VM is off. ``is_temporary``: the task creates and deletes it."""
+    """Copies the disks of a VM to its clone.
+
+    ``snapshot`` is the snapshot to copy from; it is empty if the VM is off and its disks are copied directly.
+    ``is_temporary`` says that the task creates and deletes that snapshot itself.
+    """
 
     kind = "vm.copy"
     pauses_guest = True

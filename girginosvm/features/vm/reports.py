@@ -127,7 +127,7 @@ class ReportVm(
 
     def _delete_vm(self, tx: Tx, vm: Vm) -> dict[str, str]:
         keeps_disks = vm.deletion == "keep"
-        replicated: Collection[str] = ()  # their nodes retain the files below them
+        replicated: Collection[str] = ()  # the nodes of a replica retain the files that back these devices
         if tx.version > 1:
             replicated = replicas.device_paths(tx, vm.id).values()
             replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=keeps_disks)
@@ -267,8 +267,10 @@ class ReportUnmanagedVms(Command, frozen=True, kw_only=True):
 
 
 def split_report(node: str, domains: tuple[ObservedDomain, ...], *, level: int) -> tuple[ReportUnmanagedVms, ...]:
-    """Report a node's unmanaged domains, in as many commands as they need. Below feature level 2 there is only one
-    command, and domains that do not fit are not listed."""
+    """Return the commands that report a node's unmanaged domains, as many as the list needs.
+
+    Below feature level 2 there is only one command, and domains that do not fit are not listed.
+    """
     parts: list[list[ObservedDomain]] = [[]]
     size = 0
     for observed in sorted(domains, key=lambda domain: domain.id):

@@ -33,7 +33,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
 
     kind: ClassVar[str]
     pauses_guest: ClassVar[bool] = False
-    has_handler: ClassVar[bool] = True  # false: the task of another VM ends it
+    has_handler: ClassVar[bool] = True  # false if the task of another VM ends this one
 
     def __init_subclass__(cls) -> None:
         _TYPES[cls.kind] = cls
@@ -51,7 +51,10 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _subject(vm: str, index: int) -> str:
-    """Return the subject of a task's operation. Each task has its own, so that it does not end an earlier one."""
+    """Return the subject of a task's operation.
+
+    Each task has a subject of its own, so that its end does not end an earlier operation.
+    """
     return operations.part_of(vm, f"task-{index}")
 
 

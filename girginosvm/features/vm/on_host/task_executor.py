@@ -39,7 +39,7 @@ class TaskContext(NamedTuple):
 
 
 async def wait_until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Wait for the work of another reconciler."""
+    """Poll until ``condition`` is true. Tasks use this to wait for the work of another reconciler."""
     while not await condition():  # noqa: ASYNC110 - the database and the host have no events for this
         await asyncio.sleep(_POLL_S)
 
@@ -54,7 +54,7 @@ class TaskExecutor:
         self._reports: dict[str, ReportTask] = {}
 
     async def run(self, vm: DesiredVm) -> None:
-        """Run the task of a VM and report its end. After a problem that is raised, the task is tried again."""
+        """Run the task of a VM and report its end. If this raises a problem, the task is tried again."""
         assert vm.task is not None
         report = self._reports.get(vm.id)
         if report is None or report.task != vm.task.created_index:
@@ -65,13 +65,13 @@ class TaskExecutor:
     async def _carry_out(self, vm: DesiredVm, task: Task, index: int) -> ReportTask:
         self._handlers = self._handlers or self._context.handlers(Task)
         report = partial(ReportTask, vm=vm.id, node=self._context.node, task=index)
-        if task.pauses_guest:  # after a crash the guest does not wait for a quorum
+        if task.pauses_guest:  # a guest that a crash has left paused must not wait for a quorum
             await self._context.host.snapshots.resume_guest(vm.id)
         await self._context.propose(report())
         self._context.log.info("vm.task", vm=vm.name, kind=task.kind)
         try:
             result = await self._handlers[type(task)](TaskContext(self._context, vm, self._steps), task)
-        except Exception as error:  # also a bug: a task that never ends would keep users from their VM
+        except Exception as error:  # bugs, too: a task that never ends would keep users from their VM
             problem = error if isinstance(error, Problem) else InternalError("internal-error", repr(error))
             if problem.code in TRANSIENT_ERRORS:
                 raise

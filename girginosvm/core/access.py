@@ -41,6 +41,10 @@ class Actor(msgspec.Struct, frozen=True):
         """Whether a node acts on its own. When it acts for a user, ``kind`` is ``node``, but ``id`` is the user's."""
         return self.id.startswith("node:")
 
+    def through_node(self) -> Actor:
+        """Return the actor with which a node reports for this one, after its own checks. Events name this one."""
+        return Actor("node", self.id, self.name, Role.ADMIN, self.address)
+
 
 # Only the platform itself has permissions with this verb, never a user or an API token.
 _REPORT_VERB: Final = "report"

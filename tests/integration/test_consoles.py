@@ -41,7 +41,10 @@ async def test_users_on_both_nodes_share_the_serial_console(nodes):
         await far.send("çay".encode())
         assert [await consoles.read_until(each, "çay".encode()) for each in (near, far)] == ["çay".encode()] * 2
     await asyncio.gather(near.close(), far.close())
-    nodes[0].wait_for("/v1/events", lambda reply: "root opened the serial console of VM web" in str(reply))
+    opened = "/v1/events?filter=kind=vm.console-opened"
+    event = nodes[0].wait_for(opened, lambda reply: reply["items"])["items"][0]
+    assert event["text"] == "root opened the serial console of VM web"
+    assert (event["actor"], event["actor_address"]) == ("root", "local")
 
 
 async def test_ticket_works_once_and_on_its_node_only(nodes):

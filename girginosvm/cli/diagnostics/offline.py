@@ -108,8 +108,8 @@ def database_summary(path: Path) -> dict[str, Any]:
     reader = Reader(sqlite.open_reader(path))
     tables = [row["name"] for row in reader.all("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name")]
     events = reader.all(
-        "SELECT log_index, n, at_ms, kind, noun, subject_id, text, actor_name, node FROM event "
-        "ORDER BY log_index DESC, n DESC LIMIT ?",
+        f"SELECT log_index, n, at_ms, kind, noun, subject_id, {sqlite.SHOWN_TEXT}(text, 'event.' || kind) AS text, "
+        "actor_name, node FROM event ORDER BY log_index DESC, n DESC LIMIT ?",
         (_LISTED_EVENTS,),
     )
     applied_position = reader.one(

@@ -332,7 +332,7 @@ class AuthService:
         record = token_commands.RecordToken(
             name=request.name, role=request.role, token_hash=digest(token), days=request.days
         )
-        node_actor = Actor("node", actor.id, actor.name, Role.ADMIN, actor.address)  # the key belongs to this user
+        node_actor = actor.through_node()  # the key belongs to this user
         result = await self._propose(
             record, node_actor, idempotency_key=idempotency_key, reason=reason, original=request
         )

@@ -86,7 +86,7 @@ def request_handlers(services: Services, context: NodeContext) -> dict[type[Agen
         **dict.fromkeys(authentication.REQUESTS, services.auth.handle),
         **dict.fromkeys(membership.REQUESTS, services.membership.handle),
         **dict.fromkeys(doctor.REQUESTS, _without_key(services.doctor.handle)),
-        **dict.fromkeys(installation.REQUESTS, _without_key(services.installation.handle)),
+        **dict.fromkeys(installation.REQUESTS, services.installation.handle),
         RecoverCluster: _without_key(services.recovery.handle),
         ShowHealth: _without_key(show_health),
         ListMirrorImages: _without_key(show_mirror),
@@ -129,7 +129,7 @@ class ApiBackend:
         self._handlers = request_handlers(services, context)
         for kind, handler in REGISTRY.handlers(AgentRequest).items():
             self._handlers[kind] = _without_key(partial(self._run_feature_handler, handler))
-        self._consoles = Consoles(context)
+        self._consoles = Consoles(context, executor.execute)
         self._handlers[CreateConsoleTicket] = _without_key(self._create_ticket)
         self._uploads = uploads
         self._cluster = cluster

@@ -6,8 +6,11 @@ import asyncio
 import contextlib
 import re
 import secrets
+from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
+from girginosvm.core.access import Actor
+from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.texts.phrases import phrase
@@ -33,8 +36,9 @@ class _Ticket(NamedTuple):
 class Consoles:
     """Tickets exist only in this process."""
 
-    def __init__(self, context: NodeContext) -> None:
+    def __init__(self, context: NodeContext, execute: Callable[[Command, Actor], Awaitable[object]]) -> None:
         self._context = context
+        self._execute = execute
         self._tickets: dict[str, _Ticket] = {}
         self._serial_ports: dict[str, SharedSerial] = {}
         self._opening = asyncio.Lock()
@@ -89,10 +93,12 @@ class Consoles:
             return without_terminal_queries(log.read(_HISTORY_BYTES))
 
     async def _record(self, grant: RedeemedTicket) -> None:
-        user, context = grant.caller.actor.name if grant.caller.actor else "", self._context
-        context.log.info("console.opened", vm=grant.vm, kind=grant.kind, user=user, address=grant.caller.address)
+        actor, context = grant.caller.actor, self._context
+        assert actor is not None  # only an authorized caller gets a ticket
+        context.log.info("console.opened", vm=grant.vm, kind=grant.kind, user=actor.name, address=grant.caller.address)
         try:
-            await context.propose(RecordConsole(vm=grant.vm, node=context.node, user=user, kind=grant.kind))
+            record = RecordConsole(vm=grant.vm, node=context.node, user=actor.name, kind=grant.kind)
+            await self._execute(record, actor.through_node())
         except Problem as problem:
             context.log.warning("console.not-recorded", vm=grant.vm, detail=problem.detail)
 

@@ -84,11 +84,10 @@ class ImageUploads:
             fsync_path(target.parent)
             failpoint("upload.rename:after")
             # Only nodes may record images. The user's permission to upload has been checked before.
-            node_actor = Actor(kind="node", id=actor.id, name=actor.name, role=actor.role, address=actor.address)
             # The idempotency key compares the name and the file, not where and when it was uploaded.
             original = msgspec.structs.replace(record, id="", node="")
             result = await self._executor.execute(
-                record, node_actor, idempotency_key=idempotency_key, reason=reason, original=original
+                record, actor.through_node(), idempotency_key=idempotency_key, reason=reason, original=original
             )
         except Problem as problem:
             if isinstance(problem, OutcomeUnknown):

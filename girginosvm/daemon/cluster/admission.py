@@ -67,7 +67,7 @@ class AdmissionHandler:
         token_hash = hash_token(token)
         outcome = await self._propose(
             join_tokens.RecordJoinToken(token_hash=token_hash),
-            _node_actor(actor),
+            actor.through_node(),
             idempotency_key=idempotency_key,
             reason=reason,
             original=request,
@@ -144,8 +144,3 @@ class AdmissionHandler:
         )
         self._log.info("membership.admitted", member=request.member, name=request.name, address=request.address)
         return Result(value=value, index=outcome.index, status=200)
-
-
-def _node_actor(actor: Actor) -> Actor:
-    """The node proposes after its own checks, on behalf of this user; the audit log shows the user."""
-    return Actor("node", actor.id, actor.name, Role.ADMIN, actor.address)

@@ -13,7 +13,7 @@ from typing import Final
 
 from girginosvm import __version__
 from girginosvm.core import access
-from girginosvm.core.access import Actor, Role
+from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
@@ -94,7 +94,9 @@ class InstallationService:
         self._tasks: set[asyncio.Task[None]] = set()
         self._busy: list[str] = []  # for each connection, the IP address of the host that is installed over it
 
-    async def handle(self, request: AgentRequest, caller: Caller) -> Result:
+    async def handle(
+        self, request: AgentRequest, caller: Caller, *, idempotency_key: str = "", reason: str = ""
+    ) -> Result:
         """Answer one of ``REQUESTS``."""
         if caller.actor is None:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
@@ -107,7 +109,7 @@ class InstallationService:
                 self._log.info(
                     "installation.requested", address=request.address, user=request.user, by=caller.actor.name
                 )
-                return Result(value=await self._start(request, caller, caller.actor))
+                return Result(value=await self._start(request, caller, caller.actor, reason))
             case requests.ShowInstallation():
                 if progress := self._installations.get(request.installation):
                     return Result(value=progress.installation)
@@ -145,7 +147,7 @@ class InstallationService:
             address=request.address, port=request.port, kind=key.get_algorithm(), fingerprint=key.get_fingerprint()
         )
 
-    async def _start(self, request: requests.InstallNode, caller: Caller, actor: Actor) -> Installation:
+    async def _start(self, request: requests.InstallNode, caller: Caller, actor: Actor, reason: str) -> Installation:
         """Sign in to the host, and start the installation. What can be wrong with the request is known then."""
         installer = _find_installer(self._config.path("installer"))
         target = await ssh.resolve(request.address, request.port)
@@ -173,7 +175,7 @@ class InstallationService:
             options = Options(request.address, request.witness, request.name or "", installer)
             host = RemoteHost(connection, target, credentials)
             installer_run = Installer(host, cluster, options, progress, self._clock)
-            task = asyncio.create_task(self._run(installer_run, progress, actor, reservation.pop_all()))
+            task = asyncio.create_task(self._run(installer_run, progress, actor, reason, reservation.pop_all()))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return progress.installation
@@ -206,7 +208,7 @@ class InstallationService:
         return progress
 
     async def _run(
-        self, installer: Installer, progress: Progress, actor: Actor, reservation: contextlib.ExitStack
+        self, installer: Installer, progress: Progress, actor: Actor, reason: str, reservation: contextlib.ExitStack
     ) -> None:
         """Run an installation to its end, and report the result."""
         address = progress.installation.address
@@ -221,9 +223,11 @@ class InstallationService:
             except Exception as error:
                 progress.fail(self._to_problem(address, error))
         ended = progress.installation
-        reason = ended.problem.detail if ended.problem else ""
-        self._log.info("installation.ended", address=address, state=ended.state, reason=reason)
-        await self._report(ReportInstallation(address=address, name=ended.node, problem=reason[:_MAX_DETAIL]), actor)
+        detail = ended.problem.detail if ended.problem else ""
+        self._log.info("installation.ended", address=address, state=ended.state, reason=detail)
+        await self._report(
+            ReportInstallation(address=address, name=ended.node, problem=detail[:_MAX_DETAIL]), actor, reason
+        )
 
     def _to_problem(self, address: str, error: Exception) -> Problem:
         """The problem for an error of the SSH library. Any other exception is a fault in girginosvm."""
@@ -238,11 +242,11 @@ class InstallationService:
             phrase("a fault in girginosvm ended the installation: {reason}", reason=type(error).__name__),
         )
 
-    async def _report(self, command: ReportInstallation, actor: Actor) -> None:
+    async def _report(self, command: ReportInstallation, actor: Actor, reason: str) -> None:
         """Write the result to the event log. The Raft process may be restarting, as it does for the second member."""
         for attempt in range(1, _REPORT_ATTEMPTS + 1):
             try:
-                await self._propose(command, _node_actor(actor))
+                await self._propose(command, actor.through_node(), reason=reason)
                 return
             except Problem as problem:
                 is_temporary = isinstance(problem, NoQuorum | Unavailable | OutcomeUnknown)
@@ -319,7 +323,7 @@ class _JoinedCluster:
         """See ``Cluster.revoke_token``."""
         if not await self._node_of(token):
             with contextlib.suppress(Problem):  # it expires anyway
-                await self._propose(join_tokens.RevokeJoinToken(token=token.id), _node_actor(self._actor))
+                await self._propose(join_tokens.RevokeJoinToken(token=token.id), self._actor.through_node())
 
     async def wait_for_node(self, token: JoinToken, *, wait_s: float) -> str:
         """See ``Cluster.wait_for_node``."""
@@ -342,11 +346,6 @@ class _JoinedCluster:
 
         found: tuple[str, str] | None = await self._query_database(find)
         return found
-
-
-def _node_actor(actor: Actor) -> Actor:
-    """The node proposes on behalf of this user; the event log shows the user."""
-    return Actor("node", actor.id, actor.name, Role.ADMIN, actor.address)
 
 
 def _find_installer(folder: Path) -> Path:

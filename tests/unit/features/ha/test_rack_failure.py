@@ -2,6 +2,8 @@
 
 import pytest
 
+from girginosvm.core.access import Actor, Role
+from girginosvm.features.guest.access import AddSshKeys
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ha.facts import vms_of_unreachable_nodes
 from girginosvm.features.ha.failover import DecideFailover
@@ -32,12 +34,12 @@ def fail_rack(engine, *, memory_mb, max_nodes_per_min=10):
         engine.run(ReportReachability(node=node, away=True))
 
 
-def decide_after(engine, seconds):
+def decide_after(engine, seconds, **options):
     """The standby node asks for each VM. Returns the reason of each decision, by VM."""
     engine.ahead_ms += seconds * 1000
     for row in vms_of_unreachable_nodes(engine.reader, STANDBY):
         facts = {"epoch": row.epoch, "disk": "up-to-date", "connected": False, "lease_left_ms": 0}
-        engine.run(DecideFailover(vm=row.id, node=STANDBY, **facts))
+        engine.run(DecideFailover(vm=row.id, node=STANDBY, **facts), **options)
     rows = engine.rows("SELECT name, reason ->> 'code' AS code FROM ha_decision ORDER BY number")
     return {row["name"]: row["code"].removeprefix("ha.") for row in rows}
 
@@ -53,3 +55,18 @@ def test_node_beyond_rate_limit_waits_for_a_minute(engine):
     assert decide_after(engine, 20) == {"r3": "failover", "r2": "failover", "r1": "rate"}
     assert decide_after(engine, 55)["r1"] == "rate"
     assert decide_after(engine, 6)["r1"] == "failover"
+
+
+def test_failover_that_overtakes_task_of_user_names_node(engine):
+    fail_rack(engine, memory_mb=1024)
+    vm = engine.rows("SELECT id FROM vm WHERE name = 'r1'")[0]["id"]
+    engine.run(ReportReachability(node="r1", away=False))
+    generation = engine.rows("SELECT generation FROM vm WHERE id = ?", vm)[0]["generation"]
+    engine.run(ReportVm(vm=vm, node="r1", state="running", observed_generation=generation, agent=True), node="r1")
+    engine.run(AddSshKeys(vm=vm, keys="ssh-ed25519 AAAA"), reason="ticket 6")
+    engine.run(ReportReachability(node="r1", away=True))
+    decide_after(engine, 20, actor=Actor("node", f"node:{STANDBY}", "h1", Role.ADMIN))
+    events = engine.rows("SELECT kind, actor_name, why FROM event WHERE subject_id = ? ORDER BY log_index, n", vm)
+    named = {event["kind"]: (event["actor_name"], event["why"]) for event in events}
+    assert named["vm.ssh-key-asked"] == ("root", "ticket 6")
+    assert named["vm.task-failed"] == named["vm.failed-over"] == ("h1", "")

@@ -93,6 +93,7 @@ const kinds = new Map(
       listeners: new Set(),
       timer: 0,
       isLoading: false,
+      changedWhileLoading: new Set(),
       stale: false,
       at: 0,
     },
@@ -173,6 +174,9 @@ async function load(name) {
   }
   kind.isLoading = false;
   kind.at = Date.now();
+  // The list may have brought an older state of these rows.
+  for (const id of kind.changedWhileLoading) reloadRow(name, id);
+  kind.changedWhileLoading.clear();
 }
 
 /** The operations of a batch's VMs can fill the list. They have the time of the batch, which has to stay in it. */
@@ -202,6 +206,7 @@ function replaceRows(kind, items, partial = false) {
 /** Load one row again, without its list. */
 async function reloadRow(name, id) {
   const kind = kinds.get(name);
+  if (kind.isLoading) kind.changedWhileLoading.add(id);
   try {
     const item = await get(`${LISTS[name][0]}/${encodeURIComponent(id)}`);
     const fields = Object.keys(kind.rows.values().next().value ?? item);
@@ -246,6 +251,7 @@ export function disconnect() {
   Object.assign(stream, { live: false, disconnectedAt: 0, index: 0, id: "", node: "", version: "", halted: "" });
   for (const kind of kinds.values()) {
     clearTimeout(kind.timer);
+    kind.changedWhileLoading.clear();
     Object.assign(kind, { rows: new Map(), loaded: false, partial: false, problem: null, timer: 0 });
   }
 }

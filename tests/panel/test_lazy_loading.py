@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import re
-import time
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ from playwright.sync_api import expect
 
 from girginosvm.features.metrics.requests import LoadHistory
 from tests.support.accessibility import LOOKS, check
+from tests.support.lab.namespaces import wait_until
 
 pytestmark = pytest.mark.web
 WEB = Path(__file__).parents[2] / "assets" / "web"
@@ -51,10 +51,7 @@ def hold(page: Any, path: str) -> list[Any]:
 
 def release(page: Any, held: list[Any]) -> None:
     """Answer the held request, and wait until its module has run."""
-    deadline = time.monotonic() + 30
-    while not held:
-        assert time.monotonic() < deadline, "the module was not requested"
-        page.wait_for_timeout(20)
+    wait_until(lambda: page.wait_for_timeout(20) or held, 30, "the request for the module")
     held[0].continue_()
     page.evaluate("url => import(url).then(() => new Promise((done) => setTimeout(done)))", held[0].request.url)
 
@@ -229,7 +226,7 @@ def test_preloaded_pages_open_without_the_node(open_page: Any) -> None:
     page = open_page("#/overview")
     # The details of a VM are preloaded after all pages.
     page.evaluate("async () => { window.lazyModule = (await import('/lazy_modules.js')).lazyModule; }")
-    page.wait_for_function("() => lazyModule('pages/vm/vm.js').exports")
+    wait_until(lambda: page.evaluate("lazyModule('pages/vm/vm.js').exports !== null"), 90, "the preloading")
     page.route("**/*", lambda route: route.abort())
     page.keyboard.type("gn")
     expect(page.locator("tr[data-id]")).to_have_count(3)

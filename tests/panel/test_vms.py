@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.support.accessibility import LOOKS, check
+from tests.support.lab.namespaces import wait_until
 
 pytestmark = pytest.mark.web
 READY = "tr[data-id], .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log"
@@ -246,6 +247,25 @@ def test_rows_keep_their_place_under_pointer(open_page: Any, daemon: Any) -> Non
     # Not wait_for_function: it evaluates a string in the page, which the content security policy forbids.
     expect(page.locator("tr[data-id]").first).to_have_attribute("data-id", "vm-00007", timeout=30_000)
     daemon.change("vm-00007", state="running")
+
+
+def test_change_during_loading_of_a_long_list_is_not_lost(open_page: Any, daemon: Any) -> None:
+    """The first part of the list is older than the change, and the last part arrives after it."""
+    page = open_page("#/machines?q=vpn-000")
+    row = page.locator("tr[data-id='vm-00007']")
+    expect(row).to_contain_text("Running")
+    last_parts: list[Any] = []
+    page.route(re.compile(r"/v1/vms\?.*cursor=9000"), lambda route: last_parts.append(route))  # noqa: PLW0108
+    page.evaluate("import('/store.js').then((store) => store.reloadSoon('vms'))")
+    wait_until(lambda: page.wait_for_timeout(20) or last_parts, 30, "the request for the last part")
+    daemon.change("vm-00007", state="crashed")
+    try:
+        expect(row).to_contain_text("Crashed")
+        last_parts[0].fulfill(json={"items": [daemon.fake.rows["vms"]["vm-00007"] | {"id": "vm-last"}], "next": ""})
+        page.wait_for_selector("tr[data-id='vm-last']")
+        expect(row).to_contain_text("Crashed")
+    finally:
+        daemon.change("vm-00007", state="running")
 
 
 def test_vm_is_created_by_keyboard_with_visible_focus(open_page: Any, daemon: Any) -> None:

@@ -21,7 +21,6 @@ def nodes(start_node: StartNode) -> tuple[Node, Node]:
     return center.ready(), node
 
 
-@pytest.mark.xfail(reason="a join drops tasks, so the clone starts from an incomplete disk", raises=AssertionError)
 def test_join_is_refused_while_a_clone_is_being_copied(nodes: tuple[Node, Node]) -> None:
     center, node = nodes
     vm = create_running_vm(node)
@@ -32,7 +31,6 @@ def test_join_is_refused_while_a_clone_is_being_copied(nodes: tuple[Node, Node])
     assert status == 409, answer
 
 
-@pytest.mark.xfail(reason="an imported VM counts as new, so it gets a new disk from its image", raises=AssertionError)
 def test_vm_whose_disk_is_missing_does_not_start_after_a_join(nodes: tuple[Node, Node]) -> None:
     center, node = nodes
     vm = create_stopped_vm(node)
@@ -69,7 +67,6 @@ def test_image_cannot_be_removed_while_an_adopted_linked_clone_needs_it(
     assert (status, answer.get("code")) == (409, "image-in-use")
 
 
-@pytest.mark.xfail(reason="a join forgets that the guest has shut itself down, and starts it", raises=AssertionError)
 def test_guest_that_has_shut_down_stays_off_after_a_join(nodes: tuple[Node, Node]) -> None:
     center, node = nodes
     vm = create_running_vm(node)
@@ -80,3 +77,14 @@ def test_guest_that_has_shut_down_stays_off_after_a_join(nodes: tuple[Node, Node
     # The node ends this change only after it has carried out what the join has imported.
     change = request_until_accepted(center, f"/v1/vms/{vm}/settings", vcpu=2)
     assert (wait_for_end(center, change)["state"], power_of(node, vm)) == ("done", "stopped")
+
+
+def test_draft_of_user_data_is_encrypted_with_the_key_of_the_cluster_after_a_join(nodes: tuple[Node, Node]) -> None:
+    center, node = nodes
+    vm, draft = create_running_vm(node), {"user_data": "#cloud-config\npassword: in-the-draft\n"}
+    node.call("POST", f"/v1/vms/{vm}/cloud-init", draft)
+    join(node, center, "n2", confirm=True)
+    shown = center.wait_for(f"/v1/vms/{vm}/cloud-init", lambda reply: "draft" in reply)
+    assert shown == draft | {"draft": True}
+    files = (file for name in ("db", "raft") for file in (center.root / "var/lib/girginosvm" / name).rglob("*"))
+    assert not [file for file in files if file.is_file() and b"in-the-draft" in file.read_bytes()]

@@ -7,15 +7,20 @@ from contextlib import closing
 
 import pytest
 
+from girginosvm.core.action import Command
 from girginosvm.features.guest.cloud_init import SetUserData, find_draft
+from girginosvm.features.hardware.disks import AddDisk, DetachDisk
 from girginosvm.features.join import export
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.schedule.commands import AddSchedule
 from girginosvm.features.snapshot.clone import CloneVm
+from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.records import find_observed
 from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE, Engine
 from tests.support.node_records import add_pool, create_cluster, create_vm
 
@@ -71,3 +76,30 @@ def test_move_of_disks_is_an_obstacle_until_the_old_ones_are_deleted(engine: Eng
     assert obstacles(engine) == ["the old disks of these moved VMs are not deleted yet: web"]
     engine.run(ReportLeftover(vm=vm, node=NODE, generation=1))
     assert obstacles(engine) == []
+
+
+def test_disks_interfaces_snapshots_and_schedules_are_the_same_after_a_join(
+    engine: Engine, vm: str, other: Engine
+) -> None:
+    def finish(command: Command, **result: str | int) -> None:
+        engine.run(command)
+        (task,) = engine.rows("SELECT created_index AS task FROM vm_task")
+        engine.run(ReportTask(vm=vm, node=NODE, result=result, **task))
+        (row,) = engine.rows("SELECT generation FROM vm")
+        engine.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=row["generation"]))
+
+    for _ in range(2):
+        finish(AddDisk(vm=vm, size_gb=1))
+    finish(DetachDisk(vm=vm, number=1))
+    finish(CreateSnapshot(vm=vm, name="before"), consistency="crash", allocated_bytes=1)
+    engine.run(AddSchedule(vm=vm, what="reboot", cron="0 3 * * *"))
+    (command,) = export.joining_vms(engine.reader, REGISTRY.holdings, NODE, str)
+    other.run(command)
+    for sql in (
+        "SELECT n, path, size_bytes, image, full_copy FROM vm_disk ORDER BY n",
+        "SELECT n, mac, address, tap FROM vm_nic ORDER BY n",
+        "SELECT id, name, consistency, booked_bytes, at_ms FROM snapshot",
+        "SELECT id, what, cron, keep FROM schedule",
+    ):
+        assert other.rows(sql) == engine.rows(sql) != []
+    assert other.rows("SELECT n FROM vm_disk ORDER BY n") == [{"n": 0}, {"n": 2}]

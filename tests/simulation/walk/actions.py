@@ -1,0 +1,285 @@
+"""The actions that the walk draws from: for each one its weight, and a function that chooses its fields."""
+
+from __future__ import annotations
+
+from tests.simulation.walk.choices import (
+    NoChoice,
+    can_have_snapshots,
+    has_snapshots,
+    is_own,
+    is_plain,
+    is_replicated,
+    runs,
+)
+
+MAX_VMS = 6
+_SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
+_RULES = [{"protocol": "tcp", "ports": "22"}]
+_DRIVER_METHODS = (
+    *(f"domains.{name}" for name in ("define", "start", "shutdown", "power_off", "undefine")),
+    *(f"snapshots.{name}" for name in ("create", "revert", "delete", "export", "send")),
+    *(f"migrations.{name}" for name in ("prepare_target", "send", "copy_disks", "discard")),
+    *("volumes.ensure", "volumes.remove", "devices.update", "devices.grow_disk", "seeds.ensure", "images.receive"),
+    *("replicas.ensure", "replicas.promote", "replicas.remove"),
+)
+
+
+def _of_vm(*conditions, **options):
+    """The fields of a command for a suitable VM. Each option is a tuple of values to choose from."""
+    return lambda c: {"vm": c.suitable_vm(*conditions).name} | {name: c.one(*each) for name, each in options.items()}
+
+
+def _of_vms(**options):
+    return lambda c: {"vms": c.vm_names()} | {name: c.one(*each) for name, each in options.items()}
+
+
+def _nothing(c):
+    return {}
+
+
+def _create_vm(c):
+    c.at_most(MAX_VMS, "ListVms")
+    fields = {"name": c.name("vm"), "image": c.image(), "network": c.network(), "pool": c.pool()}
+    if c.chance(0.15):
+        fields["plan"] = c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name
+    else:
+        fields |= {"memory_mb": c.one(512, 1024, 12288), "disk_gb": c.one(2, 10, 300)}
+    return (
+        fields
+        | {"full_copy": c.chance(0.3), "start": c.chance(0.9)}
+        | c.one({}, {}, {"node": c.node()}, {"anti_affinity": "web"})
+    )
+
+
+def _change_vm(c):
+    vm = c.suitable_vm(is_own)
+    change = c.one(
+        lambda: {"name": c.name("vm"), "notes": "renamed"},
+        lambda: {"memory_mb": c.one(512, 1024, 4096), "vcpu": c.one(1, 2)},
+        lambda: {"disk_iops": c.one(0, 100), "network_mbit_s": c.one(0, 100)},
+        lambda: {"iso": "" if vm.iso else c.image(iso=True)},
+        lambda: {"firmware": "uefi", "tpm": c.chance()},
+        lambda: {"cpu_model": c.one("host", "westmere")},
+        lambda: {"plan": c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name},
+    )
+    return {"vm": vm.name} | change()
+
+
+def _grow_disk(c):
+    vm = c.suitable_vm(is_plain)
+    disk = c.one(*vm.disks)
+    return {"vm": vm.name, "number": disk.number, "size_gb": disk.size_gb + c.one(1, 5)}
+
+
+def _detach_disk(c):
+    vm = c.vm(lambda vm: len(vm.disks) > 1)
+    return {"vm": vm.name, "number": c.one(*vm.disks[1:]).number, "purge": c.chance()}
+
+
+def _remove_interface(c):
+    vm = c.vm(lambda vm: len(vm.nics) > 1)
+    return {"vm": vm.name, "number": c.one(*vm.nics).number}
+
+
+def _of_snapshot(c):
+    vm = c.vm(lambda vm: has_snapshots(c, vm))
+    return {"vm": vm.name, "snapshot": c.one(*c.snapshots(vm))}
+
+
+def _clone_vm(c):
+    c.at_most(MAX_VMS, "ListVms")
+    vm = c.suitable_vm(can_have_snapshots)
+    return {"vm": vm.name, "name": c.name("vm"), "snapshot": c.one("", *c.snapshots(vm)), "start": c.chance(0.8)}
+
+
+def _add_schedule(c):
+    what = c.one("snapshot", "snapshot", "start", "stop", "reboot")
+    return {"vm": c.suitable_vm(is_own).name, "action": what, "cron": "* * * * *", "keep": 2 * (what == "snapshot")}
+
+
+def _remove_schedule(c):
+    return {
+        "schedule": c.one(*(each.id for vm in c.cluster.vms() for each in c.cluster.list("ListSchedules", vm=vm.id)))
+    }
+
+
+def _set_firewall(c):
+    groups = [group.name for group in c.cluster.list("ListGroups")]
+    return {"vm": c.suitable_vm(is_own).name, "rules": _RULES, "groups": groups[:1], "confirm_within": c.one("", "1m")}
+
+
+def _confirm_firewall(c):
+    return {"vm": c.one(*(fields["vm"] for _, fields in c.step if fields.get("confirm_within")))}
+
+
+def _migrate_vm(c):
+    vm = c.suitable_vm(is_own, runs)
+    other = {"target": c.node()}
+    return {"vm": vm.name} | c.one({}, {}, other, {"pool": c.pool()}, other | {"pool": c.pool()})
+
+
+def _running_operation(c, *kinds):
+    return c.item("ListOperations", lambda operation: operation.kind in kinds, filter="state=running")
+
+
+def _promote_replica(c):
+    return {"vm": c.vm(lambda vm: is_replicated(c, vm) and not vm.heard).name}
+
+
+def _add_pool(c):
+    c.at_most(3, "ListPools")
+    name = c.name("pool")
+    lvm = {"volume_group": "vg0", "thin_pool": c.one("", "tp0")}
+    return {"name": name} | (lvm if c.chance(0.3) else {"path": f"/srv/{name}"})
+
+
+def _add_network(c):
+    c.at_most(4, "ListNetworks")
+    number = c.number()
+    return {"name": f"net{number}", "bridge": f"br{number}", "cidr": f"10.{number // 250 + 1}.{number % 250}.0/24"}
+
+
+def _create_vpc(c):
+    return c.at_most(4, "ListNetworks") | {"name": c.name("vpc"), "cidr": "10.200.0.0/24"}
+
+
+def _added(query):
+    """The name of an object that the cluster did not have from the beginning."""
+    return lambda c: c.item(query, lambda item: item.name != "default").name
+
+
+def _remove_image(c):
+    if sum(not image.iso for image in c.cluster.list("ListImages")) < 2:
+        return {"image": c.image(iso=True)}
+    return {"image": c.item("ListImages").name}
+
+
+def _remove_member(c):
+    if len(c.cluster.nodes) < 3:
+        raise NoChoice
+    off = [node.name for node in c.cluster.nodes if not node.is_on]
+    return {"member": c.one(*off) if off else c.node(), "lost": bool(off)}
+
+
+def _cordoned_node(holder):
+    def choose(c):
+        return {"node": c.item("ListNodes", lambda node: any(each.holder == holder for each in node.cordons)).name}
+
+    return choose
+
+
+def _ready_node(c):
+    """At most one node is closed to new VMs, or nothing could be placed."""
+    if len(c.cluster.nodes) < 2 or any(node.cordons for node in c.cluster.list("ListNodes")):
+        raise NoChoice
+    return {"node": c.node()}
+
+
+def _cut_power(c):
+    if not all(node.is_on for node in c.cluster.nodes):
+        raise NoChoice
+    replicated = [vm.node for vm in c.cluster.vms() if is_replicated(c, vm)]
+    return {"node": c.one(*replicated, c.node()), "seconds": c.one(1, 8, 8, 45)}
+
+
+def _upload_image(c):
+    c.at_most(4, "ListImages")
+    return {"node": c.node(lambda node: node.is_on), "name": c.name("image"), "iso": c.chance(0.3)}
+
+
+def _driver_call(c):
+    return {"node": c.node(), "method": c.one(*_DRIVER_METHODS)}
+
+
+_EITHER = (False, True)
+# The work goes on after `operation fail`. For these, the lists still show whether it has ended.
+_SHORT_OPERATIONS = ("vm.create", "vm.start", "vm.stop", "vm.reboot", "firewall.set")
+
+# An action that is rarely possible has a high weight, so that it is taken when it is.
+COMMANDS = {
+    "CreateVm": (6, _create_vm),
+    "StartVm": (6, lambda c: {"vm": c.suitable_vm(lambda c, vm: not runs(c, vm)).name}),
+    "StopVm": (2, _of_vm(force=_EITHER)),
+    "RebootVm": (2, _of_vm(runs, force=_EITHER)),
+    "DestroyVm": (2, _of_vm(purge=_EITHER, force=(True, True, False))),
+    "AdoptVm": (6, lambda c: {"vm": c.item("ListVms", lambda vm: not vm.ours, foreign=True).id}),
+    "ChangeVm": (5, _change_vm),
+    "AddDisk": (3, lambda c: _of_vm(is_plain, size_gb=(1, 5, 500))(c) | c.one({}, {"pool": c.pool()})),
+    "GrowDisk": (2, _grow_disk),
+    "DetachDisk": (3, _detach_disk),
+    "AddInterface": (2, lambda c: _of_vm(is_own)(c) | {"network": c.network()}),
+    "RemoveInterface": (3, _remove_interface),
+    "CreateSnapshot": (3, lambda c: _of_vm(can_have_snapshots, memory=_EITHER)(c) | {"name": c.name("snap")}),
+    "RevertSnapshot": (4, _of_snapshot),
+    "DeleteSnapshot": (4, _of_snapshot),
+    "CloneVm": (3, _clone_vm),
+    "RebuildVm": (2, lambda c: _of_vm(is_plain, purge=_EITHER)(c) | {"image": c.image(), "confirm": True}),
+    "SetUserData": (1, _of_vm(is_own, user_data=("#cloud-config\npackages: [git]\n",))),
+    "ResetNetwork": (1, _of_vm(is_own, snapshot=_EITHER)),
+    "AddSshKeys": (1, _of_vm(runs, keys=(_SSH_KEY,))),
+    "SetGuestPassword": (1, _of_vm(runs, password=("a long new password",))),
+    "AddSchedule": (3, _add_schedule),
+    "RemoveSchedule": (1, _remove_schedule),
+    "SetFirewall": (1, _set_firewall),
+    "SetPreset": (1, _of_vm(is_own, name=("open", "web", "locked"), confirm_within=("", "1m"))),
+    "ApplyFirewall": (1, _of_vm(is_own)),
+    "ConfirmFirewall": (40, _confirm_firewall),
+    "SetGroup": (1, lambda c: {"name": c.one("admins", "web"), "rules": _RULES}),
+    "RemoveGroup": (1, lambda c: {"group": c.item("ListGroups").name}),
+    "AnnounceVm": (1, _of_vm(is_own, runs)),
+    "SetDefaultCpuModel": (0.5, lambda c: {"cpu_model": c.one("host", "westmere")}),
+    "ResetDefaultCpuModel": (0.5, _nothing),
+    "AddPlan": (0.5, lambda c: {"name": c.name(c.one("vds-", "vps-")), "vcpu": 1, "memory_mb": 1024}),
+    "RemovePlan": (0.5, lambda c: {"plan": c.item("ListPlans", lambda plan: plan.name[-1].isdigit()).name}),
+    "MigrateVm": (8, _migrate_vm),
+    "CancelMigration": (
+        15,
+        lambda c: {"vm": _running_operation(c, "vm.migrate", "vm.move-disks", "vm.replicate").subject_name},
+    ),
+    "PrepareVm": (4, _of_vm(is_plain)),
+    "UnprepareVm": (2, lambda c: {"vm": c.vm(lambda vm: is_replicated(c, vm)).name}),
+    "PromoteReplica": (100, _promote_replica),
+    "RecoverReplicas": (0.5, _nothing),
+    "ArmHa": (3, _nothing),
+    "DisarmHa": (0.5, _nothing),
+    "PauseFailover": (1, _of_vm(is_replicated)),
+    "ResumeFailover": (1, _of_vm(is_replicated)),
+    "EndHold": (1, _of_vm(is_replicated)),
+    "SetPriority": (1, _of_vm(is_replicated, priority=(0, 10))),
+    "FailOperation": (4, lambda c: {"operation": _running_operation(c, *_SHORT_OPERATIONS).id}),
+    "StartVms": (1, _of_vms()),
+    "StopVms": (0.5, _of_vms(force=_EITHER)),
+    "RebootVms": (1, _of_vms(force=_EITHER)),
+    "DeleteVms": (0.5, _of_vms(purge=_EITHER, force=(True,))),
+    "MigrateVms": (1, _of_vms()),
+    "SnapshotVms": (1, lambda c: _of_vms(memory=_EITHER)(c) | {"name": c.name("snap")}),
+    "CordonNode": (0.5, _ready_node),
+    "UncordonNode": (10, _cordoned_node("person")),
+    "BeginMaintenance": (1.5, _ready_node),
+    "EndMaintenance": (10, _cordoned_node("maintenance")),
+    "DrainMember": (0.5, _ready_node),
+    "UndrainMember": (10, _cordoned_node("drain")),
+    "RemoveMember": (4, _remove_member),
+    "AddPool": (3, _add_pool),
+    "RemovePool": (2, lambda c: {"pool": _added("ListPools")(c)}),
+    "DeleteDisk": (2, lambda c: {"disk": c.item("ListDisks", lambda disk: disk.id in c.checked_disks).id}),
+    "ForgetDisk": (2, lambda c: {"disk": c.item("ListDisks", lambda disk: disk.id in c.checked_disks).id}),
+    "AddNetwork": (2, _add_network),
+    "ChangeNetwork": (0.5, lambda c: {"network": c.network(), "firewall": c.one("open", "web")}),
+    "RemoveNetwork": (2, lambda c: {"network": _added("ListNetworks")(c)}),
+    "CreateVpc": (1, _create_vpc),
+    "RemoveVpc": (1, lambda c: {"vpc": c.item("ListVpcs").name}),
+    "RemoveImage": (2, _remove_image),
+}
+
+INCIDENTS = {
+    "guests_write": (10, _nothing),
+    "crash_agent": (6, lambda c: {"node": c.node()}),
+    "crash_agent_after": (6, _driver_call),
+    "fail_driver": (6, _driver_call),
+    "cut_power": (5, _cut_power),
+    "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
+    "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),
+    "define_unmanaged_vm": (0.5, lambda c: c.at_most(MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),
+    "upload_image": (2, _upload_image),
+}

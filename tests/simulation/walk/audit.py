@@ -1,0 +1,93 @@
+"""Checks that the event log names the user, the address and the reason of each request."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from typing import NamedTuple
+
+from girginosvm.core.access import Actor, Role
+
+# What nodes observe or decide by themselves, and what the walk does in their name. All other events need a user.
+_EVENTS_OF_NODES = {
+    *("cluster.founded", "cluster.level-raised", "membership.token-created", "membership.admitted"),
+    *("membership.joined", "node.added", "node.away", "node.back", "network.added", "pool.added"),
+    *("image.ready", "image.copied", "image.problem", "vm.brought"),
+    *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
+    *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
+    *("vm.failed-over", "vm.failover-held", "vm.migration-asked"),
+}
+_EVENTS_OF_SCHEDULES = {
+    *("schedule.failed", "schedule.missed", "vm.start-asked", "vm.stop-asked", "vm.reboot-asked"),
+    *("vm.snapshot-created", "vm.snapshot-deleted", "vm.task-failed"),
+}
+# These name whoever the event before them has named: a user, or a node that evacuates itself or cleans up.
+_BEGINNINGS = {
+    "vm.migrated": ("vm.migration-asked",),
+    "vm.migration-failed": ("vm.migration-asked", "vm.disks-move-asked", "vm.replicas-asked", "vm.unreplicate-asked"),
+    "vm.destroyed": ("vm.destroying",),
+    "disk.deleted": ("disk.delete-asked",),
+}
+
+
+class Request(NamedTuple):
+    """Each request has a user of its own. ``events``: the kinds of those that name this user."""
+
+    command: str
+    user: Actor
+    reason: str
+    events: set[str]
+
+
+class Audit:
+    def __init__(self):
+        self._numbers = itertools.count(1)
+        self._requests = {}  # by the name of the user
+        self._must_be_logged = []
+        self._checked_index = defaultdict(int)  # by cluster
+        self._scheduled_vms = set()
+        self._last_actor = {}  # by the subject and the kind of the result that is still to come
+
+    def new_request(self, command):
+        number = next(self._numbers)
+        user = Actor("token", f"token{number}", f"user{number}", Role.ADMIN, f"2001:db8::{number:x}")
+        self._requests[user.name] = Request(command, user, f"ticket {number}", set())
+        return self._requests[user.name]
+
+    def expect_event(self, request):
+        self._must_be_logged.append(request)
+
+    def find_violations(self, cluster):
+        """Check the events since the last call."""
+        violations = []
+        for event in cluster.list("ListEvents", filter=f"index>{self._checked_index[cluster]}", sort="index"):
+            self._checked_index[cluster] = event.index
+            violations += self._check(event)
+        violations += [
+            f"{each.command} of {each.user.name} has no event" for each in self._must_be_logged if not each.events
+        ]
+        self._must_be_logged.clear()
+        return [f"events: {violation}" for violation in violations]
+
+    def _is_scheduled(self, event):
+        return event.kind in _EVENTS_OF_SCHEDULES and event.subject_id in self._scheduled_vms
+
+    def _check(self, event):
+        request = self._requests.get(event.actor)
+        if request:
+            request.events.add(event.kind)
+            if (event.actor_address, event.why) != (request.user.address, request.reason):
+                yield f"{event.kind} of {event.actor} has address {event.actor_address!r} and reason {event.why!r}"
+        # For a protected VM, `ha unprepare` logs the end of the protection in place of the request.
+        is_unprepare = request and (request.command, event.kind) == ("UnprepareVm", "vm.unprotected")
+        kind = "vm.unreplicate-asked" if is_unprepare else event.kind
+        for result, beginnings in _BEGINNINGS.items():
+            if kind in beginnings:
+                self._last_actor[event.subject_id, result] = request
+        if event.kind in _BEGINNINGS:
+            if (begun_by := self._last_actor.get((event.subject_id, event.kind))) is not request:
+                yield f"{event.kind} names {event.actor} instead of {begun_by.user.name if begun_by else 'a node'}"
+        elif event.kind == "schedule.added":
+            self._scheduled_vms.add(event.subject_id)
+        elif not (request or event.kind in _EVENTS_OF_NODES or self._is_scheduled(event)):
+            yield f"{event.kind} names {event.actor} instead of a user: {event.text}"

@@ -1,0 +1,114 @@
+"""Chooses the objects and values of an action from what the queries of a cluster show."""
+
+from __future__ import annotations
+
+import itertools
+from random import Random
+
+
+class NoChoice(Exception):
+    """The cluster has nothing that the action could be about."""
+
+
+class Choices:
+    """Actions of one step tend to choose the same VM and its objects, since faults arise where they meet."""
+
+    def __init__(self, run):
+        self._run, self.random = run, Random(run.world.seed)
+        self._numbers = itertools.count(1)
+        self.begin_step()
+
+    def begin_step(self):
+        self.step = []  # its actions so far, each with its fields
+        self._recent = set()  # the names of the objects that they concern
+        # The markers of these have been checked, so they may be deleted.
+        self.checked_disks = {disk.id for disk in self.cluster.list("ListDisks")}
+
+    def note(self, action, fields):
+        self.step.append((action, fields))
+        self._recent.update(value for value in fields.values() if isinstance(value, str))
+        if vm := self._run.find_vm(fields.get("vm") or fields.get("name")):
+            self._recent.update((vm.node, vm.image, vm.disks[0].pool))
+
+    @property
+    def cluster(self):
+        return self._run.cluster
+
+    def one(self, *values):
+        if not values:
+            raise NoChoice
+        return self.random.choice(values)
+
+    def chance(self, probability=0.5):
+        return self.random.random() < probability
+
+    def number(self):
+        return next(self._numbers)
+
+    def name(self, prefix):
+        return f"{prefix}{self.number()}"
+
+    def item(self, query, where=lambda item: True, /, **fields):
+        """An item of a list."""
+        return self._prefer_recent([item for item in self.cluster.list(query, **fields) if where(item)])
+
+    def at_most(self, count, query):
+        """Give the action up if a list has that many items, since a small cluster settles faster."""
+        if len(self.cluster.list(query)) >= count:
+            raise NoChoice
+        return {}
+
+    def vm(self, where=lambda vm: True):
+        return self._prefer_recent([vm for vm in self.cluster.vms() if where(vm)])
+
+    def suitable_vm(self, *conditions):
+        """A VM for which the command should be accepted, and now and then any other."""
+        is_any = self.chance(0.15)
+        return self.vm(lambda vm: is_any or all(condition(self, vm) for condition in conditions))
+
+    def vm_names(self):
+        return sorted({self.vm().name for _ in range(2)})
+
+    def node(self, where=lambda node: True):
+        return self._prefer_recent([node for node in self.cluster.nodes if where(node)]).name
+
+    def pool(self):
+        return "default" if self.chance(0.3) else self.item("ListPools").name
+
+    def network(self):
+        return self.item("ListNetworks").name
+
+    def image(self, *, iso=False):
+        return self.item("ListImages", lambda image: image.iso == iso).name
+
+    def snapshots(self, vm):
+        return [snapshot.name for snapshot in self.cluster.list("ListSnapshots", vm=vm.id)]
+
+    def _prefer_recent(self, items):
+        recent = [item for item in items if getattr(item, "name", "") in self._recent]
+        return self.one(*(recent if recent and self.chance(0.6) else items))
+
+
+def runs(choices, vm):
+    return vm.state == "running"
+
+
+def is_own(choices, vm):
+    return not vm.adopted
+
+
+def is_replicated(choices, vm):
+    return vm.disks[0].path.startswith("/dev/drbd")
+
+
+def has_snapshots(choices, vm):
+    return bool(choices.snapshots(vm))
+
+
+def is_plain(choices, vm):
+    """Whether its disks can be changed."""
+    return not (vm.adopted or is_replicated(choices, vm) or has_snapshots(choices, vm))
+
+
+def can_have_snapshots(choices, vm):
+    return not vm.adopted and {(disk.pool, disk.format) for disk in vm.disks} == {(vm.disks[0].pool, "qcow2")}

@@ -1,0 +1,145 @@
+"""A cluster whose requests pass the real executor and are applied to a real database.
+
+Raft is not part of it: all nodes share one database, and a witness keeps the quorum while a host is off.
+``tests/simulation/failover`` has nodes that are cut off or behind.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from functools import partial
+from types import SimpleNamespace
+
+import msgspec
+
+from girginosvm.core.access import Actor, Role
+from girginosvm.core.settings import Settings
+from girginosvm.daemon.agent.wiring import register_preflight_checks
+from girginosvm.daemon.api.executor import Executor
+from girginosvm.daemon.secrets import Keyring
+from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.features.registry import REGISTRY
+from tests.simulation.walk.loop import Process
+from tests.simulation.walk.node import Node
+from tests.support.feature_engine import Engine
+
+_LEADER = Actor(kind="node", id="node:witness", name="witness", role=Role.ADMIN)
+
+
+class _Engine(Engine):
+    """Tells ``on_change`` which tables an entry has changed."""
+
+    def on_change(self, tables):
+        pass
+
+    def _apply(self, entry):
+        result = super()._apply(entry)
+        if result.changed_tables:
+            self.on_change(result.changed_tables)
+        return result
+
+
+class Cluster:
+    """Commands and queries are named as in the log and in OpenAPI, where names never change."""
+
+    def __init__(self, world):
+        self._world, self.nodes, self.witness = world, [], world.new_id()
+        self.engine = _Engine()
+        self.engine.on_change = self._notify
+        self.keyring = Keyring(world.random_bytes(32), random_source=world)
+        self._executors, self._answers = {}, {}
+        self._leader = Process(self._report_reachability())
+        world.clusters.append(self)
+
+    @classmethod
+    async def create(cls, world, node_count):
+        cluster = cls(world)
+        await cluster.report("FoundCluster", pool_path="/var/lib/girginosvm/storage")
+        addresses = {"address": "192.0.2.250:1995", "api": "192.0.2.250:1996"}
+        await cluster.report("DescribeMember", member=cluster.witness, name="witness", witness=True, **addresses)
+        cluster.nodes = [Node(world, cluster) for _ in range(node_count)]
+        for node in cluster.nodes:
+            node.start()
+        return cluster
+
+    def node(self, name):
+        return next(node for node in self.nodes if node.name == name)
+
+    async def execute(self, command, actor, *, node="", reason=""):
+        """Send a command to a node, by default to the witness. Raises its problem."""
+        node = node or self.witness
+        if node not in self._executors:
+            self._executors[node] = self._create_executor(node)
+        result = await self._executors[node].execute(command, actor, reason=reason)
+        if actor.kind == "node":
+            self._world.succeeded.add(command.action.name)
+        return result
+
+    async def report(self, command, /, **fields):
+        """Send a command as the leader."""
+        return await self.execute(REGISTRY.commands[command](**fields), _LEADER)
+
+    def query(self, query, /, **fields):
+        """The answer as a client gets it, with attributes for its fields. Objects are given by their ids."""
+        key = (query, *fields.items())
+        if key not in self._answers:
+            answer = msgspec.json.encode(REGISTRY.queries[query](**fields).fetch(self.engine.reader))
+            self._answers[key] = json.loads(answer, object_hook=lambda fields: SimpleNamespace(**fields))
+        return self._answers[key]
+
+    def list(self, query, /, **fields):
+        """All items of a list."""
+        if "limit" in REGISTRY.queries[query].__struct_fields__:
+            fields["limit"] = 1000
+        answer = self.query(query, **fields)
+        assert not getattr(answer, "next", ""), f"{query} has more than one page"
+        return answer.items
+
+    def vms(self):
+        """All VMs, with their details."""
+        return [self.query("ShowVm", vm=vm.id) for vm in self.list("ListVms")]
+
+    def close(self):
+        if self._leader.is_alive:
+            self._leader.kill()
+            self.engine.close()
+
+    def _create_executor(self, node):
+        async def read(fetch, **_):
+            return fetch(self.engine.reader)
+
+        async def is_isolated():
+            return False
+
+        executor = Executor(
+            REGISTRY,
+            SimpleNamespace(read_inline=read),
+            partial(self._append, node),
+            keyring=self.keyring,
+            hash_password=str,
+            clock=self._world,
+            random_source=self._world,
+        )
+        context = SimpleNamespace(node=node, read=read, settings=Settings(witness=True))
+        register_preflight_checks(executor, context, is_isolated)
+        return executor
+
+    async def _append(self, node, data):
+        self.engine.ahead_ms = max(0, self._world.monotonic_ms() - len(self.engine.log))
+        return self.engine.append(data, node)
+
+    def _notify(self, tables):
+        self._answers.clear()
+        for node in self.nodes:
+            node.controllers.notify(tables)
+
+    async def _report_reachability(self):
+        unreachable = set()
+        while True:
+            await asyncio.sleep(1)
+            for node in self.nodes:
+                is_away = not node.is_on and (self._world.now_s - node.off_since_s) * 1000 >= UNREACHABLE_AFTER_MS
+                if is_away != (node in unreachable):
+                    unreachable ^= {node}
+                    await self.report("ReportAway", node=node.id, away=is_away)

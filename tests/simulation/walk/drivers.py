@@ -1,0 +1,191 @@
+"""What the walk adds to the drivers of the fake host: disks have contents, pools fill up, and calls take time."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import ImageFacts
+from girginosvm.core.parsing.units import GIB
+from girginosvm.hypervisor.fake.devices import FakeVolumes
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.migration import FakeMigrations
+from girginosvm.hypervisor.fake.replicas import FakeReplicas
+from girginosvm.hypervisor.fake.vm_drivers import FakeSnapshots
+from tests.simulation.failover.simulated_drivers import MemoryState
+from tests.simulation.walk.loop import require_alive
+
+_READS = ("observe", "facts", "uses", "problem", "ensure_pool", "renew")
+_COPIES = ("send", "copy_disks", "export", "receive")
+
+
+class HostState(MemoryState):
+    """The next call of each method in ``failing`` fails, and that of each method in ``fatal`` calls ``kill_agent``."""
+
+    def __init__(self, path, random, kill_agent):
+        super().__init__()
+        self.path, self._random, self._kill_agent = path, random, kill_agent
+        self.failing, self.fatal = set(), set()
+
+    async def apply_faults(self, method):
+        require_alive()
+        if not method.endswith(_READS):
+            await asyncio.sleep(
+                self._random.uniform(0.2, 2) if method.endswith(_COPIES) else self._random.random() / 10
+            )
+        if method in self.fatal:
+            self.fatal.remove(method)
+            asyncio.get_running_loop().call_soon(self._kill_agent)  # the call still has its effect
+        if method in self.failing:
+            self.failing.remove(method)
+            raise HostError("program-failed", f"{method} has failed")
+
+
+class Domains(FakeDomains):
+    """Calls ``on_event`` instead of being polled for events."""
+
+    def on_event(self):
+        pass
+
+    def _emit(self, vm, what):
+        self.on_event()
+
+
+class Volumes(FakeVolumes):
+    """The section ``full_pools`` has the pools without space, and ``bases`` the image of each linked clone."""
+
+    async def facts(self, path):
+        facts = await super().facts(path)
+        free_bytes = 0 if path in self._state.section("full_pools") else facts.free_bytes
+        return msgspec.structs.replace(facts, free_bytes=free_bytes, filesystem=Path(path).name)
+
+    async def ensure(self, spec):
+        is_new = spec.path not in self._state.section("volumes")
+        if is_new:
+            _require_space(self._state, spec.pool or str(Path(spec.path).parent))
+            if spec.base and not Path(spec.base).exists():
+                raise HostError("volume-failed", f"the image of {spec.path} is missing")
+        await super().ensure(spec)
+        if is_new and spec.base and spec.format == "qcow2" and not spec.full_copy:
+            self._state.section("bases")[spec.path] = spec.base
+
+    async def remove(self, path):
+        await super().remove(path)
+        self.delete(path)
+
+    def delete(self, path):
+        """Delete a volume at once, with all that it contains."""
+        for section in ("volumes", "contents", "bases"):
+            self._state.section(section).pop(path, None)
+        snapshots = self._state.section("snapshots")
+        for snapshot, contents in list(snapshots.items()):  # they are inside of the volume
+            contents.pop(path, None)
+            if not contents:
+                del snapshots[snapshot]
+
+
+class Snapshots(FakeSnapshots):
+    async def create(self, spec):
+        _require_space(self._state, str(Path(spec.disks[0].path).parent))
+        return await super().create(spec)
+
+
+def _require_space(state, pool):
+    if pool in state.section("full_pools"):
+        raise HostError("disk-full", "No space left on device")
+
+
+class Replicas(FakeReplicas):
+    """The content of a resource is JSON, with that of each disk by its minor number."""
+
+    def find(self, device):
+        """The resource that has this device; None if it is an ordinary volume."""
+        specs = self._state.section("replicas").values()
+        return next((spec for spec in specs for disk in spec["disks"] if device == f"/dev/drbd{disk['minor']}"), None)
+
+    async def remove(self, vm):
+        """Leave the data of each disk in its backing volume."""
+        spec = self._state.section("replicas").get(vm)
+        await super().remove(vm)
+        if spec and (copy := self._state.section("replica_data").get(spec["disks"][0]["backing"])):
+            contents = msgspec.json.decode(copy["content"] or "{}")
+            for disk in spec["disks"]:
+                self._state.section("contents")[disk["backing"]] = contents.get(f"/dev/drbd{disk['minor']}", "")
+
+
+class Migrations(FakeMigrations):
+    """Copies the contents of the disks at the moment at which the guest stops using the old ones."""
+
+    def __init__(self, host, find_host):
+        super().__init__(host.state, host.domains)
+        self._host, self._find_host = host, find_host
+
+    async def _send(self, spec):
+        await super()._send(spec)
+        for old, new in spec.disks.items():
+            self._find_host(spec.target_root).write(new, self._host.read(old))
+
+    async def _copy_disks(self, spec):
+        used = {disk.path for disk in self._domains.used_disks(spec.vm, generation=spec.generation)}
+        await super()._copy_disks(spec)
+        for old, new in spec.disks.items():
+            if old in used:
+                self._host.write(new.path, self._host.read(old))
+
+
+class Images:
+    """Images are empty files."""
+
+    def __init__(self, state):
+        self._state = state
+
+    async def receive(self, fetch, target, *, sha256, size_bytes):
+        await self._state.apply_faults("images.receive")
+        await fetch(target, 0)
+        return ImageFacts("qcow2", GIB, size_bytes, sha256)
+
+    async def remove(self, path):
+        await self._state.apply_faults("images.remove")
+        path.unlink(missing_ok=True)
+
+
+class Seeds:
+    """The section ``seeds`` has the VM of each seed, by its path."""
+
+    def __init__(self, state):
+        self._state = state
+
+    async def ensure(self, spec):
+        await self._state.apply_faults("seeds.ensure")
+        self._state.section("seeds")[spec.path] = spec.machine
+
+    async def remove(self, path):
+        await self._state.apply_faults("seeds.remove")
+        self._state.section("seeds").pop(path, None)
+
+
+class Channels:
+    """Replaces the processes that connect the sockets of a migration's source to those of its target."""
+
+    def __init__(self):
+        self._targets = []
+
+    async def start(self, context, *, peer, sockets, host, port=0):
+        require_alive()
+        if port:
+            target = self._targets[port - 1]
+            asyncio.get_running_loop().forwards |= {path: target[name] for name, path in sockets.items()}
+        else:
+            self._targets.append(sockets)
+        return _Channel(port or len(self._targets))
+
+
+class _Channel(msgspec.Struct):
+    port: int
+    is_running: bool = True
+
+    async def stop(self):
+        self.is_running = False

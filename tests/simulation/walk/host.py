@@ -1,0 +1,84 @@
+"""A fake host in memory, whose disks tests can read and write as a guest does."""
+
+from __future__ import annotations
+
+import shutil
+
+import msgspec
+
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.pool_paths import path_on_host
+from girginosvm.core.settings import Settings
+from girginosvm.hypervisor.fake.devices import FakeBridges
+from girginosvm.hypervisor.fake.facts import FakeFacts
+from girginosvm.hypervisor.fake.leases import FakeFrameFilter
+from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
+from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
+from girginosvm.hypervisor.lease.driver import HostLeases
+from girginosvm.hypervisor.lease.files import LeaseFiles
+from tests.simulation.walk import drivers
+
+
+class Host:
+    """Implements the interface ``Host``."""
+
+    def __init__(self, world, name, kill_agent):
+        self._world = world
+        self.root = f"{world.root}/{name}"
+        self.settings = Settings(root=self.root, fake_host=True)
+        self.settings.path("images").mkdir(parents=True)
+        self.state = state = drivers.HostState(self.root, world.timing, kill_agent)
+        self.domains, self.volumes = drivers.Domains(state), drivers.Volumes(state)
+        self.replicas, self.snapshots = drivers.Replicas(state), drivers.Snapshots(state, self.domains)
+        self.images, self.seeds = drivers.Images(state), drivers.Seeds(state)
+        self.bridges, self.filter, self.facts = FakeBridges(state), FakeFilter(state), FakeFacts(state)
+        self.routing, self.neighbours = FakeRouting(state), FakeNeighbours(state)
+        self.devices, self.guest_agents = FakeDevices(state, self.domains), FakeGuestAgents(state, self.domains)
+        self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
+        self.open_for_agent()
+
+    def open_for_agent(self):
+        """Create the drivers anew that keep something in the agent's memory."""
+        self.migrations = drivers.Migrations(self, self._world.find_host)
+        self.leases = HostLeases(self.lease_files, self.frame_filter)
+
+    def path(self, path):
+        """Where a path of the database is on this host."""
+        return path if path.startswith(self.root) else path_on_host(path, self.root)
+
+    def definition(self, vm):
+        return msgspec.convert(self.state.section("domains")[vm]["defined"], ObservedDomain)
+
+    def guest(self, vm):
+        """The definition that a VM runs with, also if it is paused; None if it has no guest here."""
+        return msgspec.convert(self.state.section("domains").get(vm, {}).get("live"), ObservedDomain | None)
+
+    def running_vms(self):
+        domains = self.state.section("domains")
+        return sorted(vm for vm, record in domains.items() if record["power"] == PowerState.RUNNING.value)
+
+    def read(self, path):
+        """The content of a disk; None if it does not exist."""
+        if resource := self.replicas.find(path):
+            copy = self._world.links[resource["vm"]].read().copies[resource["node"]]
+            return msgspec.json.decode(copy.content or "{}").get(path, "")
+        path = self.path(path)
+        return self.state.section("contents").get(path, "") if path in self.state.section("volumes") else None
+
+    def write(self, path, content):
+        """Write to a disk. Raises OSError if DRBD refuses it. As with an open file, a deleted disk takes the write."""
+        if resource := self.replicas.find(path):
+            contents = msgspec.json.decode(self.replicas.read(resource["vm"]) or "{}")
+            self.replicas.write(resource["vm"], msgspec.json.encode(contents | {path: content}).decode())
+        elif self.path(path) in self.state.section("volumes"):
+            self.state.section("contents")[self.path(path)] = content
+
+    def lose_power(self):
+        for vm in list(self.state.section("domains")):
+            if self.guest(vm):
+                self.domains.kill(vm, reason="unknown")
+        for resource in self.state.section("replicas").values():
+            with self._world.links[resource["vm"]].edit() as link:
+                link.copies[resource["node"]].up = False
+        self.state.section("leases").clear()
+        shutil.rmtree(self.settings.path("leases"), ignore_errors=True)

@@ -1,0 +1,103 @@
+"""What happens to a cluster besides the commands of users: faults, the work of guests, new hosts and new images."""
+
+from __future__ import annotations
+
+import asyncio
+
+from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.features.registry import REGISTRY
+
+
+async def wait(run, seconds):
+    await asyncio.sleep(seconds)
+
+
+async def guests_write(run):
+    run.markers.write(run.cluster)
+
+
+async def crash_agent(run, node):
+    run.cluster.node(node).crash_agent()
+
+
+async def crash_agent_after(run, node, method):
+    """Kill the agent after its next call of a driver method."""
+    run.cluster.node(node).host.state.fatal.add(method)
+
+
+async def fail_driver(run, node, method):
+    run.cluster.node(node).host.state.failing.add(method)
+
+
+async def cut_power(run, node, seconds):
+    """Switch a host off until the end of the step, and wait."""
+    run.cluster.node(node).lose_power()
+    await asyncio.sleep(seconds)
+
+
+async def fill_pool(run, node, pool):
+    """Let other files take all space of a pool until the end of the step. QEMU pauses guests that write to it."""
+    host = run.cluster.node(node).host
+    path = host.path(next(each.path for each in run.cluster.list("ListPools") if each.name == pool))
+    host.state.section("full_pools")[path] = True
+    for vm in host.running_vms():
+        if any(disk.path.startswith(f"{path}/") for disk in host.guest(vm).disks):
+            host.domains.pause(vm, reason="ioerror")
+
+
+async def end_guest(run, vm, reason):
+    """End a guest that shuts down by itself, or whose QEMU crashes."""
+    power = PowerState.CRASHED if reason == "crashed" else PowerState.STOPPED
+    for node in run.cluster.nodes:
+        if (id_ := run.find_vm(vm).id) in node.host.running_vms():
+            node.host.domains.kill(id_, power=power, reason=reason)
+
+
+async def define_unmanaged_vm(run, node, name):
+    host, disk = run.cluster.node(node).host, DiskSpec(f"/vms/{name}.qcow2", "qcow2", "vda")
+    host.state.section("volumes")[host.path(disk.path)] = 10 * GIB
+    size = {"vcpu": 1, "memory_bytes": 256 * MIB, "firmware": "bios"}
+    host.domains.add_domain(
+        ObservedDomain(id=run.world.new_id(), name=name, managed=False, power=PowerState.RUNNING, disks=(disk,), **size)
+    )
+
+
+async def upload_image(run, node, name, iso=False):
+    """Do what `image upload` does once it has received the file."""
+    node, image = run.cluster.node(node), run.world.new_id()
+    node.host.settings.path("images", f"{image}.qcow2").touch()
+    facts = {"sha256": run.world.random_bytes(32).hex(), "size_bytes": 1, "virtual_bytes": GIB, "format": "qcow2"}
+    record = REGISTRY.commands["RecordImage"]
+    await node.propose(record(id=image, name=name, node=node.id, source="upload", state="ready", iso=iso, **facts))
+
+
+async def set_up_host(run):
+    """Install a further host, which is a cluster of its own. The actions up to ``join_host`` happen there."""
+    await run.set_up_host()
+
+
+async def join_host(run):
+    await run.join_host()
+
+
+def end_faults(cluster):
+    """Repair the hosts, and switch them on."""
+    for node in cluster.nodes:
+        node.host.state.failing.clear()
+        node.host.state.fatal.clear()
+        node.host.state.section("full_pools").clear()
+        if not node.is_on:
+            node.start()
+
+
+def take_disk_away(cluster, disk):
+    """Do what an administrator does after `storage disk forget`."""
+    host = cluster.node(disk.node).host
+    host.volumes.delete(host.path(disk.path))
+
+
+def take_host_away(cluster, name):
+    """Do what an administrator does after `membership remove`."""
+    cluster.node(name).lose_power()
+    cluster.nodes.remove(cluster.node(name))

@@ -1,0 +1,150 @@
+"""Compares what the queries of an idle cluster answer with what its hosts have. Each difference is a sentence."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+
+from girginosvm.core.parsing.units import GIB, MIB
+
+
+def running_operations(cluster):
+    return cluster.list("ListOperations", filter="state=running")
+
+
+def find_violations(cluster):
+    """Everything in which the cluster and its hosts differ now."""
+    violations = [
+        f"operations: {operation.kind} of {operation.subject_name} still runs: {operation.step}"
+        for operation in running_operations(cluster)
+    ]
+    names = [node.name for node in cluster.nodes]
+    violations += _compare("nodes", names, [node.name for node in cluster.list("ListNodes")])
+    violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
+    violations += _check_leases(cluster)
+    for node in cluster.nodes:
+        audit = _NodeAudit(cluster, node)
+        found = (*audit.domains(), *audit.files(), *audit.network(), *audit.bookings())
+        violations += [f"{violation} ({node.name})" for violation in found]
+        # That of an evacuation is no fault: it tells the user why a VM has no other node.
+        errors = [error for error in node.controllers.current_errors() if not error.startswith("evacuation:")]
+        violations += [f"reconcilers: {error} ({node.name})" for error in errors]
+    return violations
+
+
+def _check_leases(cluster):
+    used = [(vm.name, nic.address) for vm in cluster.vms() for nic in vm.nics if nic.address]
+    return _compare("leases", used, [(lease.vm, lease.address) for lease in cluster.list("ListLeases")])
+
+
+def _compare(kind, existing, listed):
+    existing, listed = Counter(existing), Counter(listed)
+    for item in sorted(existing - listed):
+        yield f"{kind}: {item} is in no list"
+    for item in sorted(listed - existing):
+        yield f"{kind}: {item} is listed, but does not exist"
+
+
+class _NodeAudit:
+    def __init__(self, cluster, node):
+        self._cluster, self._node, self._host, self._section = cluster, node, node.host, node.host.state.section
+        self._vms = [vm for vm in cluster.vms() if vm.node == node.name]
+        self._defined = [vm for vm in self._vms if vm.id in self._section("domains")]
+
+    def _list(self, query, **fields):
+        return [item for item in self._cluster.list(query, **fields) if item.node in (self._node.name, self._node.id)]
+
+    def domains(self):
+        """Each VM is defined as it is shown, and is in the state that was asked for."""
+        listed = [vm.id for vm in self._list("ListVms", foreign=True)]
+        yield from _compare("domains", self._section("domains").keys(), listed)
+        for vm in self._vms:
+            if vm.pending or vm.problem:
+                yield f"domains: {vm.name} is {vm.state}, with {vm.pending or vm.problem}"
+        for vm in self._defined:
+            record, guest = self._section("domains")[vm.id], self._host.guest(vm.id)
+            is_as_desired = (record["power"] == "running") == (vm.desired == "on") or record["reason"] == "shutdown"
+            if not is_as_desired or (vm.state == "running") != (record["power"] == "running"):
+                yield f"domains: {vm.name} is {record['power']}, shown as {vm.state}, and should be {vm.desired}"
+            disks = [self._host.path(disk.path) for disk in vm.disks]
+            shown = (vm.vcpu, vm.memory_mb, disks, [nic.mac for nic in vm.nics])
+            for domain in (self._host.definition(vm.id), *([guest] if guest and not vm.restart_needed else [])):
+                disks = [self._host.path(disk.path) for disk in domain.disks if not disk.read_only]
+                found = (domain.vcpu, domain.memory_bytes // MIB, disks, [nic.mac for nic in domain.nics])
+                if found != shown:
+                    yield f"domains: {vm.name} has {found}, and is shown with {shown}"
+
+    def files(self):
+        """Volumes, replicas, snapshots, seeds and images are those that the lists have."""
+        disks = [disk for vm in self._vms for disk in vm.disks if not disk.path.startswith("/dev/drbd")]
+        listed = [self._host.path(disk.path) for disk in (*disks, *self._list("ListDisks"))]
+        listed += [disk["backing"] for disk in self._replica_disks()]
+        for vm in self._list("ListVms", foreign=True):
+            if not vm.ours and vm.id in self._section("domains"):
+                listed += [self._host.path(disk.path) for disk in self._host.definition(vm.id).disks]
+        yield from _compare("volumes", self._section("volumes").keys(), listed)
+        for disk in disks:
+            if (size := self._section("volumes").get(self._host.path(disk.path))) and size != disk.size_gb * GIB:
+                yield f"volumes: {disk.path} has {size // GIB} GiB, and is shown with {disk.size_gb}"
+        replicas = self._list("ListReplicas")
+        yield from _compare("replicas", self._section("replicas").keys(), [each.vm_id for each in replicas])
+        yield from (f"replicas: {each.vm} is {each.disk}" for each in replicas if each.disk != "up-to-date")
+        snapshots = [each.id for vm in self._vms for each in self._cluster.list("ListSnapshots", vm=vm.id)]
+        yield from _compare("snapshots", self._snapshots_outside_retained_disks(), snapshots)
+        yield from _compare("seeds", self._section("seeds").values(), [vm.id for vm in self._vms if not vm.adopted])
+        images = [
+            image.id
+            for image in self._cluster.list("ListImages")
+            for copy in image.copies
+            if copy.node == self._node.name and copy.state == "ready"
+        ]
+        yield from _compare("images", [file.stem for file in self._host.settings.path("images").iterdir()], images)
+        for path, base in self._section("bases").items():
+            if not Path(base).exists():
+                yield f"images: the image of the linked clone {path} was deleted"
+
+    def network(self):
+        """Filters and bridges are those of the interfaces and networks."""
+        standby = {each.vm_id for each in self._list("ListReplicas")}  # their filters are ready for a failover
+        vms = [vm for vm in self._cluster.vms() if vm.node == self._node.name or vm.id in standby]
+        taps = [nic.tap for vm in vms for nic in vm.nics if nic.network]
+        yield from _compare("filters", [rule["tap"] for rule in self._section("guards").get("in_force", ())], taps)
+        used = {nic.network for vm in vms for nic in vm.nics}  # a node has a VPC only while it needs it
+        networks = [each for each in self._cluster.list("ListNetworks") if each.kind != "vpc" or each.name in used]
+        yield from _compare("bridges", self._section("bridges").keys(), [network.bridge for network in networks])
+
+    def bookings(self):
+        """The node has booked what its domains and volumes may use."""
+        used_mb = (
+            sum(
+                max(domain.memory_bytes for domain in (self._host.definition(vm.id), self._host.guest(vm.id)) if domain)
+                for vm in self._defined
+            )
+            // MIB
+        )
+        for node in self._cluster.list("ListNodes"):
+            if node.name == self._node.name and node.memory_used_mb != used_mb:
+                yield f"bookings: {node.memory_used_mb} MiB of memory are booked, and its VMs have {used_mb}"
+        # A backing volume is a little larger than its disk, for the metadata of DRBD.
+        sizes = self._section("volumes") | {disk["backing"]: disk["size_bytes"] for disk in self._replica_disks()}
+        used, booked = Counter(), Counter()  # by path, which pools may share
+        for path, size in sizes.items():
+            used[self._pool_of(path)] += size // GIB * GIB
+        for vm in self._vms:
+            for snapshot in self._cluster.list("ListSnapshots", vm=vm.id):
+                used[self._pool_of(self._host.path(vm.disks[0].path))] += snapshot.reserved_bytes
+        for pool in self._cluster.list("ListPools"):
+            booked[self._host.path(pool.path)] += sum(n.booked_bytes for n in pool.nodes if n.node == self._node.name)
+        for path, size in booked.items():
+            if size != used[path]:
+                yield f"bookings: {size / GIB:g} GiB are booked in {path}, which has {used[path] / GIB:g}"
+
+    def _replica_disks(self):
+        return [disk for resource in self._section("replicas").values() for disk in resource["disks"]]
+
+    def _pool_of(self, path):
+        return self._section("thin_volumes").get(path, str(Path(path).parent))
+
+    def _snapshots_outside_retained_disks(self):
+        retained = {self._host.path(disk.path) for disk in self._list("ListDisks")}
+        return [snapshot for snapshot, contents in self._section("snapshots").items() if contents.keys() - retained]

@@ -1,0 +1,78 @@
+"""Faults of the product that are known and not corrected yet.
+
+Each has the shortest sequence that shows it, which ``test_known_faults.py`` expects to fail, and a condition under
+which the walk leaves an action out. Whoever corrects a fault deletes its entry, and the walk then covers it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from tests.simulation.walk.invariants import find_violations
+from tests.simulation.walk.sequences import step
+
+
+class KnownFault(NamedTuple):
+    """``sequence`` is for ``run_sequence``. ``is_met_by`` gets the run, an action and its fields."""
+
+    sequence: Callable[..., Awaitable[None]]
+    symptom: str  # a regular expression for one of the violations
+    is_met_by: Callable[..., bool]
+
+
+KNOWN_FAULTS: list[KnownFault] = []
+
+
+def _known_fault(symptom, is_met_by):
+    def register(sequence):
+        KNOWN_FAULTS.append(KnownFault(sequence, symptom, is_met_by))
+        return sequence
+
+    return register
+
+
+def _shrinks_memory_of_guest(run, action, fields):
+    if action != "ChangeVm":
+        return False
+    plans = {plan.name: plan.memory_mb for plan in run.cluster.list("ListPlans")}
+    vm = run.find_vm(fields["vm"])
+    is_off = vm.state == "stopped" and vm.desired == "off"
+    return not is_off and fields.get("memory_mb", plans.get(fields.get("plan"), vm.memory_mb)) < vm.memory_mb
+
+
+@_known_fault("bookings: 512 MiB of memory are booked, and its VMs have 1024", _shrinks_memory_of_guest)
+async def memory_that_a_running_guest_still_has_is_free(run):
+    await run.do("ChangeVm", vm="web", memory_mb=512)
+
+
+def _replicates_disks_of_two_pools(run, action, fields):
+    return action == "PrepareVm" and len({disk.pool for disk in run.find_vm(fields["vm"]).disks}) > 1
+
+
+@_known_fault("bookings: 0 GiB are booked in /h1/srv/big, which has 5", _replicates_disks_of_two_pools)
+async def replicated_disks_are_all_booked_in_the_pool_of_the_first(run):
+    await step(run, "AddPool", name="big", path="/srv/big")
+    await step(run, "AddDisk", vm="web", size_gb=5, pool="big")
+    await run.do("PrepareVm", vm="web")
+
+
+def _joins_during_work(run, action, fields):
+    return action == "join_host" and bool(find_violations(run.cluster))
+
+
+@_known_fault("volumes: .* has 2 GiB, and is shown with 7", _joins_during_work)
+async def join_drops_a_task(run):
+    await run.do("set_up_host")
+    await step(run, "upload_image", node="h3", name="other")
+    await step(run, "CreateVm", name="db", image="other", disk_gb=2)
+    await run.do("GrowDisk", vm="db", size_gb=7)
+    await run.do("join_host")
+
+
+@_known_fault("images: .* is in no list", _joins_during_work)
+async def join_forgets_an_image_that_is_still_to_be_deleted(run):
+    await run.do("set_up_host")
+    await step(run, "upload_image", node="h3", name="other")
+    await run.do("RemoveImage", image="other")
+    await run.do("join_host")

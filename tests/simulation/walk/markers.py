@@ -1,0 +1,115 @@
+"""Guests write a new marker to each disk, and a model says which marker each disk must have afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections import defaultdict
+
+_BLANK = frozenset({""})
+# The commands that replace or release disks, each with the event which says that it has done so. Its operation cannot
+# say that: it also fails if only the start of the VM afterwards fails.
+_CHANGES = {
+    "RevertSnapshot": "vm.snapshot-reverted",
+    "RebuildVm": "vm.rebuilt",
+    "DetachDisk": "vm.disk-removed",
+    "DestroyVm": "vm.destroying",
+}
+_COPIES = ("CreateSnapshot", "CloneVm")
+
+
+class Markers:
+    """The state of a VM is the set of possible markers for each disk number. A set has several only where the user
+    cannot know the order either: for a snapshot that a schedule or a repair has made."""
+
+    def __init__(self):
+        self._numbers = itertools.count(1)
+        self._states = defaultdict(dict)
+        self._recent = defaultdict(lambda: defaultdict(set))  # all markers that each disk had since the last check
+        self._snapshots = {}  # states by VM and name
+        self._retained = {}  # the marker of each retained disk, by node and path
+        self._requests = []  # those that change or copy disks, and were accepted since the last check
+
+    def note(self, command, fields, vm, request, clone):
+        """Record an accepted command. ``vm`` has the details from before it."""
+        if command in (*_CHANGES, *_COPIES):
+            self._requests.append((command, fields, vm, request, clone))
+
+    def write(self, cluster):
+        """Let all running guests write, except where the model would not know what a request in progress copies."""
+        busy = {id_ for _, _, vm, _, clone in self._requests for id_ in (vm.id, clone)}
+        for vm in cluster.vms():
+            for node in cluster.nodes:
+                if vm.id not in busy and vm.id in node.host.running_vms():
+                    self._write_disks(node.host, vm)
+
+    def _write_disks(self, host, vm):
+        disks = [disk for disk in host.guest(vm.id).disks if not disk.read_only]
+        for listed, used in zip(vm.disks, disks, strict=False):  # a disk that is being added is listed already
+            marker = f"{vm.name}/{listed.number}#{next(self._numbers)}"
+            with contextlib.suppress(BlockingIOError):  # DRBD has suspended the write: the guest still waits for it
+                host.write(used.path, marker)
+                self._set(vm.id, self._states[vm.id] | {listed.number: {marker}})
+
+    def find_violations(self, cluster):
+        """Compare all disks with the model. Call it when all operations have ended, and their events were read."""
+        released = []
+        for command, fields, vm, request, clone in self._requests:
+            if command in _COPIES:
+                self._copy(command, fields, vm, clone)
+            elif _CHANGES[command] in request.events:
+                released += self._change(command, fields, vm)
+        purged = {vm.id for _, fields, vm, _, _ in self._requests if fields.get("purge")}
+        self._requests.clear()
+        retained = [(vm, number, markers) for vm, number, markers in released if vm.id not in purged]
+        return [f"markers: {text}" for text in (*self._check_vms(cluster), *self._check_retained(cluster, retained))]
+
+    def _copy(self, command, fields, vm, clone):
+        state = self._snapshot(vm, fields["snapshot"]) if fields.get("snapshot") else self._states[vm.id]
+        if command == "CloneVm":
+            self._set(clone, {new: state.get(disk.number, _BLANK) for new, disk in enumerate(vm.disks)})
+        else:
+            self._snapshots[vm.id, fields["name"]] = state
+
+    def _change(self, command, fields, vm):
+        """Returns the disks that the VM no longer has."""
+        state = self._states[vm.id]
+        if command == "RevertSnapshot":
+            self._set(vm.id, self._snapshot(vm, fields["snapshot"]))
+            return []
+        numbers = list(state) if command == "DestroyVm" else [fields.get("number", 0)]
+        self._set(vm.id, state | dict.fromkeys(numbers, _BLANK))
+        return [(vm, number, state.get(number, _BLANK)) for number in numbers]
+
+    def _check_vms(self, cluster):
+        for vm in cluster.vms():
+            for snapshot in cluster.list("ListSnapshots", vm=vm.id):
+                self._snapshots[vm.id, snapshot.name] = self._snapshot(vm, snapshot.name)
+            found = {disk.number: cluster.node(vm.node).host.read(disk.path) for disk in vm.disks}
+            for number, marker in found.items():
+                if marker not in (expected := self._states[vm.id].get(number, _BLANK)):
+                    yield f"disk {number} of {vm.name} has {marker!r} instead of {sorted(expected)}"
+            self._recent.pop(vm.id, None)
+            self._set(vm.id, {number: {marker} for number, marker in found.items()})
+
+    def _check_retained(self, cluster, newly_retained):
+        found = {(d.node, d.path): cluster.node(d.node).host.read(d.path) for d in cluster.list("ListDisks")}
+        for key, marker in found.items():
+            if marker != self._retained.get(key, marker):
+                yield f"the retained disk {key} has {marker!r} instead of {self._retained[key]!r}"
+        new = {marker for key, marker in found.items() if key not in self._retained}
+        names = {node.name for node in cluster.nodes}  # a lost node has taken its disks along
+        for vm, number, markers in newly_retained:
+            if vm.node in names and "" not in markers and new.isdisjoint(markers):
+                yield f"disk {number} of {vm.name} was to be retained, but none has {sorted(markers)}"
+        self._retained |= found
+
+    def _set(self, vm, state):
+        self._states[vm] = state
+        for number, markers in state.items():
+            self._recent[vm][number] |= markers
+
+    def _snapshot(self, vm, name):
+        """A snapshot that no request has named was made at some time since the last check."""
+        recent = {number: set(markers) for number, markers in self._recent[vm.id].items()}
+        return self._snapshots.get((vm.id, name), recent)

@@ -1,0 +1,119 @@
+"""A node whose agent runs the reconcilers of all features on a fake host."""
+
+from __future__ import annotations
+
+import asyncio
+
+from girginosvm.core.access import Actor, Role
+from girginosvm.core.errors import Unavailable
+from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
+from girginosvm.daemon.agent.reporter import Reporter
+from girginosvm.features.context import NodeContext
+from girginosvm.features.registry import REGISTRY
+from girginosvm.hypervisor.lease.guard import Guard
+from tests.simulation.walk.host import Host
+from tests.simulation.walk.loop import Process, require_alive
+
+_RESTART_S = 2
+
+
+class Node:
+    """It has another ``id`` and ``cluster`` after a join."""
+
+    def __init__(self, world, cluster):
+        self._world, self.cluster, self.id = world, cluster, world.new_id()
+        number = len(world.nodes) + 1
+        self.name, self.address = f"h{number}", f"192.0.2.{number}"
+        self.host = Host(world, self.name, self.crash_agent)
+        self.controllers = ControllerManager(world.log)
+        self.agent = self._guard = self._restart = None
+        self.off_since_s = None
+        world.nodes.append(self)
+
+    @property
+    def is_on(self):
+        return self.off_since_s is None
+
+    @property
+    def member_fields(self):
+        """How the node describes itself to a cluster."""
+        return {"member": self.id, "name": self.name, "address": f"{self.address}:1995", "api": f"{self.address}:1996"}
+
+    def start(self):
+        """Start what does not run: the host, the guard and the agent."""
+        self.off_since_s = None
+        guard = Guard(self.host.lease_files, self.host.frame_filter, self._world, self._world.log)
+        self._guard = self._guard or Process(guard.run())
+        self.agent = self.agent or Process(self._run_agent())
+
+    def stop_agent(self):
+        if self._restart:
+            self._restart.cancel()
+        if self.agent:
+            self.agent.kill()
+        self.agent = None
+
+    def crash_agent(self):
+        """Kill the agent. systemd starts it again."""
+        if self.agent:
+            self.stop_agent()
+            self._restart = asyncio.get_running_loop().call_later(_RESTART_S, self.start)
+
+    def lose_power(self):
+        if self.is_on:
+            self.stop_agent()
+            self._guard.kill()
+            self._guard, self.off_since_s = None, self._world.now_s
+            self.host.lose_power()
+
+    async def propose(self, command):
+        """Propose a command in the name of this node."""
+        require_alive()
+        actor = Actor(kind="node", id=f"node:{self.id}", name=self.name, role=Role.ADMIN)
+        result = await self.cluster.execute(command, actor, node=self.id)
+        await self._take_time()
+        return result
+
+    async def read(self, fetch):
+        """The result is a little out of date when it arrives."""
+        require_alive()
+        result = fetch(self.cluster.engine.reader)
+        await self._take_time()
+        return result
+
+    async def fetch_image(self, node, image, target, offset, on_progress):
+        """See ``Peers``."""
+        peer = next((each for each in self.cluster.nodes if each.id == node and each.agent), None)
+        if peer is None or not peer.host.settings.path("images", target.name).exists():
+            raise Unavailable("node-unreachable", "the node does not send the image")
+        target.touch()
+
+    async def _take_time(self):
+        await asyncio.sleep(self._world.timing.uniform(0.001, 0.03))
+
+    async def _run_agent(self):
+        self.host.open_for_agent()
+        self.controllers = controllers = ControllerManager(self._world.log)
+        await self.propose(REGISTRY.commands["DescribeMember"](**self.member_fields))
+        reporter = Reporter(self.propose)
+        reporter.start(self.cluster.engine.reader.applied_index)
+        context = NodeContext(
+            node=self.id,
+            node_name=self.name,
+            settings=self.host.settings,
+            host=self.host,
+            query_database=self.read,
+            propose=reporter.report,
+            decrypt=self.cluster.keyring.decrypt,
+            clock=self._world,
+            log=self._world.log,
+            progress={},
+            trigger=controllers.trigger,
+            peers=self,
+            handlers=REGISTRY.handlers,
+        )
+        self.host.domains.on_event = lambda: [controllers.trigger(name) for name in ("vm", "network", "arpguard")]
+        async with asyncio.TaskGroup() as group:
+            for without_quorum in (True, False):
+                reconcilers = feature_reconcilers(REGISTRY, context, without_quorum=without_quorum)
+                controllers.start(group, [each for each in reconcilers if each.name != "metrics"])  # it reads /proc

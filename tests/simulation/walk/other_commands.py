@@ -1,0 +1,34 @@
+"""The commands that the walk does not draw: those that nodes send in it, and those that it leaves out."""
+
+# Like the commands that are drawn, each of these has to succeed in the seeds of CI.
+SENT_BY_NODES = {
+    *("FoundCluster", "DescribeMember", "RecordJoinToken", "AdmitMember", "BringVm", "ImportDisk", "ReportAway"),
+    *("ReportNode", "ReportProcessor", "ReportPool", "ReportDisk", "RecordImage", "ReportImage"),
+    *("ReportVm", "ReportForeign", "ReportDiskSizes", "ReportTask", "RunSchedule"),
+    *("ReportFirewalls", "ReportAnnouncement"),
+    *("ReportTargetReady", "CompleteMigration", "EndMigration", "ReportLeftover", "MoveVmAway", "BringVmBack"),
+    *("ReportReplica", "ReportReplicaRemoved", "ReportProtected", "ReportUnprotected", "DecideFailover"),
+}
+
+# By the reason. A name in lower case stands for all commands of that feature.
+LEFT_OUT = {
+    "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},
+    "keys, votes and releases of the cluster concern no VM": {
+        *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),
+        *("OrderLead", "ReportRelease", "RaiseLevel"),
+    },
+    "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
+    "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},
+    "it changes no VM, only where a new one is placed or which address it gets": {
+        *("SetDomain", "ReserveAddress", "ReleaseAddress"),
+    },
+    "it guards the gateway of a network, and changes no VM": {"arpguard"},
+    "it asks each host over HTTP": {"SyncAddresses", "RepairAddresses", "CompareAddresses"},
+    "it asks a mirror, and then sends RecordImage": {"PullImage"},
+    "it is AddNetwork for several networks": {"ImportNetworks"},
+    "PrepareVm enters the log as this command": {"CreateReplicas"},
+    "a node sends it only if its bridge fails or its settings differ, which the walk does not cause": {
+        *("ReportNetwork", "ReportHaSettings"),
+    },
+    "a node sends it only after it was away for minutes, which is rare in the walk": {"ExpireRequest"},
+}

@@ -1,0 +1,145 @@
+"""Carries out actions on a cluster, and checks the invariants after each step."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import msgspec
+
+from girginosvm.core.errors import InternalError, Problem
+from girginosvm.features.registry import REGISTRY
+from tests.simulation.walk import incidents, invariants
+from tests.simulation.walk.audit import Audit
+from tests.simulation.walk.cluster import Cluster
+from tests.simulation.walk.join import join
+from tests.simulation.walk.markers import Markers
+
+SETTLE_S = 400  # several times the longest pause between two attempts of a reconciler
+
+
+class BrokenInvariant(AssertionError):
+    """``violations`` are sentences that begin with the name of the invariant. The message also has all steps."""
+
+    def __init__(self, violations, run):
+        self.violations = [text.replace(run.world.root, "") for text in violations]
+        warnings = run.world.output.getvalue().splitlines()[-5:]
+        super().__init__("\n".join([*self.violations, "", f"seed {run.world.seed}:", *run.history, "", *warnings]))
+
+
+class Run:
+    """An action is a command, by its name in the log and with the fields of REST, or a function of ``incidents``."""
+
+    def __init__(self, world, cluster):
+        self.world, self.markers, self.history = world, Markers(), []
+        self.cluster = self._main_cluster = cluster
+        self._audit = Audit()
+        self._violations = []
+        self._started = []  # the operations since the last check, each with its command and its line of the history
+
+    @classmethod
+    async def start(cls, world):
+        run = cls(world, await Cluster.create(world, node_count=2))
+        await run.settle()
+        return run
+
+    def find_vm(self, name):
+        return next((vm for vm in self.cluster.vms() if name in (vm.name, vm.id)), None)
+
+    async def set_up_host(self):
+        self.cluster = await Cluster.create(self.world, node_count=1)
+        await self.settle()
+
+    async def join_host(self):
+        incidents.end_faults(self.cluster)
+        self._read_results()  # now, since operations and events stay in the archive of the host
+        (node,), self.cluster = self.cluster.nodes, self._main_cluster
+        await join(self.world, node, self.cluster)
+
+    async def do(self, action, /, **fields):
+        """Carry out an action, without waiting for its operation. Returns the code of a refusal, or an empty text."""
+        arguments = ", ".join([repr(action), *(f"{name}={value!r}" for name, value in fields.items())])
+        line = self._record(f"do({arguments})")
+        if action not in REGISTRY.commands:
+            await getattr(incidents, action)(self, **fields)
+            self.world.succeeded.add(action)
+            return ""
+        try:
+            operation = await self._request(action, fields)
+        except InternalError as error:
+            raise BrokenInvariant([f"errors: {error.detail}"], self) from error
+        except Problem as problem:
+            self.history[line] += f"  # refused: {problem.code}"
+            return problem.code
+        if operation:
+            self._started.append((operation, action, line))
+        else:
+            self.world.succeeded.add(action)
+        return ""
+
+    async def settle(self):
+        """End all faults, and wait until the invariants hold. Raises BrokenInvariant if they do not."""
+        self._record("settle()")
+        incidents.end_faults(self.cluster)
+        differences = await self._wait_for_hosts()
+        self._read_results()
+        violations = [
+            *(differences or self.markers.find_violations(self.cluster)),
+            *self._violations,
+            *self._find_bugs(),
+        ]
+        if violations:
+            raise BrokenInvariant(violations, self)
+        self.markers.write(self.cluster)
+
+    def _record(self, text):
+        self.history.append(f"{self.world.now_s:8.2f}  {text}")
+        return len(self.history) - 1
+
+    async def _request(self, name, fields):
+        """Returns the id of the command's operation, if it has started one."""
+        command, request = msgspec.convert(fields, REGISTRY.commands[name]), self._audit.new_request(name)
+        vms = {vm.id: vm for vm in map(self.find_vm, fields.get("vms", [fields.get("vm")])) if vm}
+        retained_disks = self.cluster.list("ListDisks")
+        answer = await self.cluster.execute(command, request.user, reason=request.reason)
+        result = msgspec.to_builtins(answer.value) or {}
+        if "vms" in fields:
+            parts = self.cluster.list("ListBatchResults", operation=result["operation"])
+            name, vms = command.single.action.name, {part.vm: vms[part.vm] for part in parts if not part.refusal}
+        for vm in vms.values():
+            self.markers.note(name, fields, vm, request, clone=result.get("vm"))
+        if result.get("operation") and result.get("accepted") != 0:
+            self._audit.expect_event(request)
+        if name == "ForgetDisk":
+            incidents.take_disk_away(self.cluster, next(disk for disk in retained_disks if disk.id == fields["disk"]))
+        elif name == "RemoveMember":
+            incidents.take_host_away(self.cluster, fields["member"])
+        return None if name == "FailOperation" else result.get("operation")
+
+    async def _wait_for_hosts(self):
+        """Returns the differences between the cluster and its hosts that remain."""
+        deadline_s, pause_s = self.world.now_s + SETTLE_S, 0.5
+        while self.world.now_s < deadline_s:
+            await asyncio.sleep(pause_s)
+            if not (invariants.running_operations(self.cluster) or invariants.find_violations(self.cluster)):
+                return []
+            pause_s = min(pause_s * 1.3, 7)
+        return invariants.find_violations(self.cluster)
+
+    def _read_results(self):
+        self._violations += self._audit.find_violations(self.cluster)
+        for id_, command, line in self._started:
+            operation = self.cluster.query("ShowOperation", operation=id_)
+            self.history[line] += f"  # {operation.problem.code if operation.problem else operation.state}"
+            if operation.state == "done":
+                self.world.succeeded.add(command)
+        self._started.clear()
+
+    def _find_bugs(self):
+        for line in map(json.loads, self.world.output.getvalue().splitlines()):
+            if line.get("code") in ("bug", "internal-error") or line["event"] == "membership.not-brought":
+                yield f"errors: {line['event']}: {line['detail']}"
+                break
+        for node in self.cluster.nodes:
+            if node.agent and node.agent.main.done():
+                yield f"errors: the agent of {node.name} has ended: {node.agent.main.exception()!r}"

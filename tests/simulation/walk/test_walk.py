@@ -1,0 +1,47 @@
+"""The invariants hold after each step of random walks over all commands that change VMs.
+
+`SEEDS=1 FIRST=n pytest tests/simulation/walk/test_walk.py -m "not soak"` repeats the walk of a seed.
+"""
+
+import os
+
+import pytest
+
+from girginosvm.features.registry import REGISTRY
+from tests.simulation.replay_seed import run_with_hash_seeds
+from tests.simulation.walk.actions import COMMANDS, INCIDENTS
+from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
+from tests.simulation.walk.walk import walk
+
+CI_SEEDS = range(1, 11)
+FIRST = int(os.environ.get("FIRST", CI_SEEDS.start))
+SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", len(CI_SEEDS))))
+
+
+def test_invariants_hold_and_every_action_succeeds():
+    """This is one test for all seeds, since no single walk reaches every action."""
+    succeeded = set().union(*(walk(seed).world.succeeded for seed in SEEDS))
+    if set(SEEDS) >= set(CI_SEEDS):
+        assert {*COMMANDS, *INCIDENTS, *SENT_BY_NODES, "join_host"} - succeeded == set()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(101, 141))
+def test_invariants_hold_in_long_walk(seed):
+    walk(seed, steps=200)
+
+
+def test_every_command_is_in_the_walk_or_has_a_reason():
+    features = {
+        feature.name: [kind.action.name for kind in feature.actions if kind.action.name in REGISTRY.commands]
+        for feature in REGISTRY.features
+    }
+    left_out = [command for names in LEFT_OUT.values() for name in names for command in features.get(name, [name])]
+    assert sorted([*COMMANDS, *SENT_BY_NODES, *left_out]) == sorted(REGISTRY.commands)
+
+
+def test_seed_gives_the_same_steps_in_other_processes():
+    code = "from tests.simulation.walk.walk import walk; print(*walk(1, steps=15).history, sep='\\n')"
+    first, second = run_with_hash_seeds(code)
+    assert first == second
+    assert first.count("settle()") > 15

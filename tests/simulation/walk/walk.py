@@ -1,0 +1,97 @@
+"""Draws the steps of a walk. A step is a few actions at once; then the cluster settles, and is checked.
+
+`python -m tests.simulation.walk.walk SEED` prints the steps of a seed.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from tests.simulation.walk.actions import COMMANDS, INCIDENTS
+from tests.simulation.walk.choices import Choices, NoChoice
+from tests.simulation.walk.known_faults import KNOWN_FAULTS
+from tests.simulation.walk.run import Run
+from tests.simulation.walk.world import simulate
+
+STEPS = 60
+_ACTIONS = COMMANDS | INCIDENTS
+_PAUSES_S = (0, 0, 0.1, 0.3, 1, 2)
+_JOIN_CHANCE = 0.04
+_NEW_ACTION_FACTOR = 5  # of the weight of an action that has not succeeded yet
+
+
+class Walk:
+    def __init__(self, run):
+        self.run, self._choices = run, Choices(run)
+
+    async def take(self, steps):
+        await self._furnish(vms=3)
+        for _ in range(steps):
+            if len(self.run.cluster.nodes) < 3 and self._choices.chance(_JOIN_CHANCE):
+                await self._join_host()
+            await self._step()
+
+    async def _furnish(self, vms):
+        await self.run.do("upload_image", node=self._choices.node(), name=self._choices.name("image"))
+        for _ in range(vms):
+            await self._try("CreateVm")
+        await self.run.settle()
+
+    async def _join_host(self):
+        await self.run.do("set_up_host")
+        await self._furnish(vms=2)
+        for _ in range(3):
+            await self._step()
+        await self._act()
+        if self._meets_known_fault("join_host", {}):
+            await self.run.settle()
+        await self.run.do("join_host")
+
+    async def _step(self):
+        await self._act()
+        await self.run.settle()
+
+    async def _act(self):
+        choices, succeeded = self._choices, self.run.world.succeeded
+        choices.begin_step()
+        weights = [weight * (1 if name in succeeded else _NEW_ACTION_FACTOR) for name, (weight, _) in _ACTIONS.items()]
+        for number in range(choices.one(1, 2, 3, 4, 5, 6)):
+            if number and (seconds := choices.one(*_PAUSES_S)):
+                await self.run.do("wait", seconds=seconds)
+            await self._draw(weights)
+        if not all(node.is_on for node in self.run.cluster.nodes):
+            await self._draw(weights)  # somebody reacts to the failure
+
+    async def _draw(self, weights):
+        while not await self._try(*self._choices.random.choices(list(_ACTIONS), weights)):
+            pass
+
+    def _meets_known_fault(self, action, fields):
+        return any(fault.is_met_by(self.run, action, fields) for fault in KNOWN_FAULTS)
+
+    async def _try(self, action):
+        """Carry out an action, unless it is not possible now or meets a known fault."""
+        try:
+            fields = _ACTIONS[action][1](self._choices)
+        except NoChoice:
+            return False
+        if self._meets_known_fault(action, fields):
+            return False
+        await self.run.do(action, **fields)
+        self._choices.note(action, fields)
+        return True
+
+
+def walk(seed, steps=STEPS):
+    """Take the walk of a seed, and return its ``Run``. Raises BrokenInvariant."""
+
+    async def scenario(world):
+        run = await Run.start(world)
+        await Walk(run).take(steps)
+        return run
+
+    return simulate(scenario, seed)
+
+
+if __name__ == "__main__":
+    print("\n".join(walk(int(sys.argv[1])).history))

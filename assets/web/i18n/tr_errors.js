@@ -256,6 +256,12 @@ export default {
   "these retained disks are linked clones of it": "şu saklanan diskler onun bağlı klonu",
   // features/vm
   "cannot delete VM {name}: {reason}": "{name} sanal makinesi silinemiyor: {reason}",
+  "cannot delete image {name}: {reason}": "{name} imajı silinemiyor: {reason}",
+  "cannot delete network {name}: {reason}": "{name} ağı silinemiyor: {reason}",
+  "cannot remove storage pool {name}: {reason}": "{name} depolama havuzu kaldırılamıyor: {reason}",
+  "cannot remove node {name}: {reason}": "{name} düğümü çıkarılamıyor: {reason}",
+  "this node cannot leave: {reason}": "bu düğüm kümeden ayrılamıyor: {reason}",
+  "move these VMs away first (girginosvm node maintenance on NODE), or delete them. If the other nodes have removed this node, do not delete them: join the cluster again, which keeps them (girginosvm explain member-gone)": "önce bu sanal makineleri taşıyın (girginosvm node maintenance on NODE) ya da silin. Diğer düğümler bu düğümü çıkardıysa silmeyin: kümeye yeniden katılın, böylece korunurlar (girginosvm explain member-gone)",
   "try again when that has ended; girginosvm operation list shows the work in progress": "bu bitince yeniden deneyin; girginosvm operation list süren işleri gösterir",
   "their node deletes them by itself; try again then": "düğümleri onları kendiliğinden siler; sonra yeniden deneyin",
   "the old disks of these moved VMs still need it": "taşınan şu sanal makinelerin eski diskleri için hâlâ gerekli",

@@ -102,6 +102,13 @@ def test_rows_that_a_join_copies_have_only_references_that_it_translates(tables:
     assert [(table, column) for table, column, kind in references(tables) if table in copied and column != kind] == []
 
 
+def test_rows_that_a_join_copies_have_only_texts_and_integers(tables: apsw.Connection) -> None:
+    """``BroughtRow`` has no other values."""
+    copied = [holding.table for holding in REGISTRY.holdings if isinstance(holding.join, Copy)]
+    types = {kind for table in copied for (kind,) in tables.execute("SELECT type FROM pragma_table_info(?)", (table,))}
+    assert types == {"TEXT", "INTEGER"}
+
+
 def test_rows_of_a_vm_need_rules_for_clone_join_and_move() -> None:
     with pytest.raises(TypeError, match="they need: join, move"):
         Holding("note", vm=Delete(), node=Keep(), clone=LEFT_OUT)

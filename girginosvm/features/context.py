@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol, TypeVar
 
 from girginosvm.core.action import Command
 from girginosvm.core.clock import Clock, LogClock
@@ -18,8 +18,14 @@ from girginosvm.core.settings import Settings
 from girginosvm.hypervisor.drivers import Host
 from girginosvm.state.reader import Reader
 
-# Calls a function with a reader of one consistent state of the database, and returns its result.
-ReadFn = Callable[[Callable[[Reader], Any]], Awaitable[Any]]
+T = TypeVar("T")
+
+
+class ReadFn(Protocol):
+    """Reads from the database of this node."""
+
+    def __call__(self, fetch: Callable[[Reader], T], /) -> Awaitable[T]:
+        """Call ``fetch`` with a reader of one consistent state, and return its result."""
 
 
 async def _no_doubt(was_running: bool) -> str:

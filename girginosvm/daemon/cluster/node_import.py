@@ -16,6 +16,7 @@ from girginosvm.core.host.networks import is_usable_name_server
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.features.context import ReadFn
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.join.conflicts import cluster_network_name
@@ -227,7 +228,7 @@ async def import_node(
     path: Path,
     node: str,
     name: str,
-    query_database: Callable[[Callable[[Reader], Any]], Awaitable[Any]],
+    query_database: ReadFn,
     propose: Callable[[Command], Awaitable[Any]],
     log: Logger,
 ) -> None:

@@ -25,7 +25,7 @@ from girginosvm.features.vm.user_data import normalize_user_data
 
 async def _show_user_data(context: NodeContext, request: ShowUserData, actor: Actor) -> UserData:
     row, draft = await context.read(lambda reader: (get_vm(reader, request.vm), find_draft(reader, request.vm)))
-    return UserData(context.decrypt(row["user_data"] if draft is None else draft), draft is not None)
+    return UserData(context.decrypt(row.user_data if draft is None else draft), draft is not None)
 
 
 async def _check_user_data(context: NodeContext, command: SetUserData, actor: Actor) -> SetUserData:

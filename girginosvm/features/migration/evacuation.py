@@ -84,7 +84,7 @@ class BringVmBack(Command, frozen=True, kw_only=True):
         return start_migration(tx, self.vm, target=self.node)
 
 
-def next_moves(reader: Reader, node: str) -> tuple[Command, ...]:
+def next_moves(reader: Reader, node: str) -> tuple[MoveVmAway | BringVmBack, ...]:
     """Return the commands for the migrations that a node has to start now: away from it, or back to it."""
     running = reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,))
     free = max(0, MAX_PARALLEL - int(running))

@@ -21,7 +21,6 @@ class EvacuationReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. A VM that no node can take is tried again after the queue's pause."""
-        moves: tuple[MoveVmAway | BringVmBack, ...]
         moves = await self._context.read(partial(next_moves, node=self._context.node))
         for subject in queue.unreported_errors.keys() - {command.vm for command in moves}:
             del queue.unreported_errors[subject]  # the VM no longer has to move

@@ -175,9 +175,10 @@ def find_address_holder(
 
 def release(tx: Tx, vm: str, *, mac: str = "") -> None:
     """Delete the leases of a VM, or of one of its interfaces, and record who had them."""
-    for table in ("lease", "lease6"):
-        _record_holders(tx, table, vm, mac)
-        tx.execute(f"DELETE FROM {table} WHERE vm = ? AND ? IN ('', mac)", (vm, mac))
+    _record_holders(tx, "lease", vm, mac)
+    tx.execute("DELETE FROM lease WHERE vm = ? AND ? IN ('', mac)", (vm, mac))
+    _record_holders(tx, "lease6", vm, mac)
+    tx.execute("DELETE FROM lease6 WHERE vm = ? AND ? IN ('', mac)", (vm, mac))
 
 
 @since(level=2)

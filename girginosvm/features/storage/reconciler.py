@@ -87,7 +87,8 @@ class StorageReconciler:
         for row in rows:
             path, problem = self._context.host_path(row.path), None
             user = users.get(os.path.realpath(path))
-            if user and await self._context.read(partial(_is_outdated, domain=user)):
+            is_outdated = user is not None and await self._context.read(partial(_is_outdated, domain=user))
+            if is_outdated:
                 is_done = False
                 continue
             if user:

@@ -16,7 +16,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
-from girginosvm.features.vm.records import Vm, disks_of
+from girginosvm.features.vm.records import Vm, disks_of, find_observed, find_vm
 from girginosvm.features.vm.rows import retain_disk
 from girginosvm.features.vm.service import get_vm, skip_reboots
 from girginosvm.state import removals
@@ -69,16 +69,16 @@ class ReportVm(
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", (self.vm, self.node))
+        row = tx.load_one(Vm, "SELECT * FROM vm WHERE id = ? AND node = ?", (self.vm, self.node))
         if row is None:
             return {"vm": self.vm}
         nodes.reject_stale_report(tx, self.node, f"vm {self.vm}", self.sequence)
-        if self.state == "gone" and row["doomed"] and self.observed_generation >= row["generation"]:
+        if self.state == "gone" and row.deletion and self.observed_generation >= row.generation:
             return self._delete_vm(tx, get_vm(tx, self.vm))
-        before = tx.one("SELECT * FROM vm_found WHERE vm = ?", (self.vm,))
+        before = find_observed(tx, self.vm)
         generation = self.observed_generation
-        if self.state == "gone" and row["doomed"]:  # an earlier deletion was done; that does not mean the VM was ready
-            generation = before["generation"] if before is not None else 0
+        if self.state == "gone" and row.deletion:  # an earlier deletion was done; that does not mean the VM was ready
+            generation = before.generation if before is not None else 0
         tx.execute(
             "INSERT OR REPLACE INTO vm_found VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             (
@@ -98,21 +98,21 @@ class ReportVm(
             processors.record_observed(tx, self.vm, self.processor)
         if self.lacks:
             tx.execute("INSERT OR REPLACE INTO vm_restart VALUES (?, ?)", (self.vm, self.lacks))
-        elif tx.level > 1:
+        else:
             tx.execute("DELETE FROM vm_restart WHERE vm = ?", (self.vm,))
-        if before is None or before["state"] != self.state:
+        if before is None or before.state != self.state:
             code = f"vm.{self.state}" if self.reason else f"vm.{self.state}.bare"
-            tx.event(f"vm.{self.state}", "vm", self.vm, event_text(code, name=row["name"], reason=self.reason))
-        if self.problem_code and (before is None or before["problem"] != self.problem):
+            tx.event(f"vm.{self.state}", "vm", self.vm, event_text(code, name=row.name, reason=self.reason))
+        if self.problem_code and (before is None or before.problem != self.problem):
             tx.event(
                 "vm.problem",
                 "vm",
                 self.vm,
-                event_text("vm.problem", name=row["name"], why=as_value(self.problem, self.problem_message)),
+                event_text("vm.problem", name=row.name, why=as_value(self.problem, self.problem_message)),
             )
-        if self.observed_generation >= row["generation"]:
+        if self.observed_generation >= row.generation:
             operations.finish(tx, self.vm, self.observed_generation)
-        elif self.failed_generation >= row["generation"]:
+        elif self.failed_generation >= row.generation:
             operations.finish(
                 tx,
                 self.vm,
@@ -159,13 +159,13 @@ class ExpireRequest(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
-        row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", (self.vm, self.node))
-        if row is None or row["generation"] != self.generation or row["doomed"]:
+        row = tx.load_one(Vm, "SELECT * FROM vm WHERE id = ? AND node = ?", (self.vm, self.node))
+        if row is None or row.generation != self.generation or row.deletion:
             return {"expired": False}
         requested_ms = operations.requested_at_ms(tx, self.vm, self.generation)
         if tx.log_time_ms - requested_ms <= REQUEST_TIMEOUT_MS:
             return {"expired": False}
-        what = "shut down" if row["power"] == "off" else "reboot"
+        what = "shut down" if row.power == "off" else "reboot"
         tx.execute(
             "UPDATE vm SET power = 'on', stop_mode = '', stop_by_ms = 0, generation = generation + 1 WHERE id = ?",
             (self.vm,),
@@ -175,7 +175,7 @@ class ExpireRequest(Command, frozen=True, kw_only=True):
             f"the request to {what} was older than {REQUEST_TIMEOUT_MS // 60_000} minutes when the node could act on it"
         )
         operations.finish(tx, self.vm, self.generation, code="request-expired", problem=detail)
-        tx.event("vm.request-expired", "vm", self.vm, event_text("vm.request-expired", what=what, name=row["name"]))
+        tx.event("vm.request-expired", "vm", self.vm, event_text("vm.request-expired", what=what, name=row.name))
         return {"expired": True}
 
 
@@ -252,15 +252,15 @@ class ReportUnmanagedVms(Command, frozen=True, kw_only=True):
 
     def _report_orphan(self, tx: Tx, domain: ObservedDomain) -> None:
         """Record an event when the cluster has the VM on another node, or when a lost VM has returned."""
-        row = tx.one("SELECT name, node FROM vm WHERE id = ?", (domain.id,))
+        row = find_vm(tx, domain.id)
         if row is None and not domain.managed:
             return
         values = {
             "domain": domain.name,
             "node": nodes.node_name(tx, self.node),
             "power": domain.power.value,
-            "name": row["name"] if row else "",
-            "other": nodes.node_name(tx, row["node"]) if row else "",
+            "name": row.name if row else "",
+            "other": nodes.node_name(tx, row.node) if row else "",
         }
         text = event_text("vm.stray.elsewhere" if row else "vm.stray.unknown", **values)
         tx.event("vm.stray", "vm", domain.id, text)

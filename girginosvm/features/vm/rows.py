@@ -6,8 +6,10 @@ import msgspec
 
 from girginosvm.core.errors import Conflict
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm import legacy
 from girginosvm.features.vm.records import Disk, Nic, Vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # A new VM gets these values in the columns that hold requests, and in the optional ones.
 _DEFAULTS = {
@@ -43,15 +45,11 @@ def _json_list(texts: tuple[str, ...]) -> str:
     return msgspec.json.encode(texts).decode()
 
 
+@since(version=2, before=legacy.claim_disk)
 def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None:
     """Insert an existing disk. Raises Conflict ``disk-taken`` when another VM on the same node has it. A retained disk
     is removed from the list of retained ones, and keeps its pool and its image."""
-    if tx.version == 1:
-        if tx.one("SELECT 1 FROM vm_disk WHERE path = ?", (path,)):
-            raise Conflict("disk-taken", f"{path} is a disk of another VM")
-        tx.insert("vm_disk", vm=vm, n=n, path=path, **columns)
-        return
-    node = tx.all("SELECT node FROM vm WHERE id = ?", (vm,))[0]["node"]
+    node = tx.value("SELECT node FROM vm WHERE id = ?", (vm,))
     other = tx.one(
         "SELECT name FROM vm_disk JOIN vm ON vm.id = vm_disk.vm WHERE path = ? AND node = ? ORDER BY vm_disk.vm, n",
         (path, node),

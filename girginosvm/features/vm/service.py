@@ -9,11 +9,13 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.operation import service as operations
+from girginosvm.features.vm import legacy
 from girginosvm.features.vm.orphans import VmLocation
 from girginosvm.features.vm.records import Vm, find_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Vm:
@@ -30,10 +32,11 @@ def get_kept_vm(tx: Tx, vm: str) -> Vm:
     """Return a VM that a user wants to keep. Raises Conflict when it is being deleted, unless that request still
     waits for an unreachable node: then it can be taken back."""
     row = get_vm(tx, vm)
-    is_waiting = tx.version > 1 and row.deletion and _deletion_waits(tx, row)
+    is_waiting = row.deletion and _deletion_waits(tx, row)
     return row if is_waiting else get_vm(tx, vm, allow_deleting=False)
 
 
+@since(version=2, before=legacy.deletion_waits)
 def _deletion_waits(tx: Tx, row: Vm) -> bool:
     """Return whether a VM's node has been unreachable since before the first request to delete the VM.
 
@@ -65,11 +68,16 @@ def require_not_migrating(tx: Tx, row: Vm) -> None:
         )
 
 
+@since(version=2, before=legacy.node_to_wait_for)
+def _node_to_wait_for(tx: Tx, row: Vm) -> str:
+    """Return the name of the VM's node if it is unreachable. Raises Conflict while the VM moves to another one."""
+    require_not_migrating(tx, row)
+    return nodes.unreachable_name(tx, row.node)
+
+
 def request_change(tx: Tx, row: Vm, kind: str, **columns: str | int) -> OperationStarted:
     """Change the desired state of a VM. If its node is unreachable, the result names that node in ``waits_for``."""
-    if tx.version > 1:
-        require_not_migrating(tx, row)
-    waits_for = nodes.unreachable_name(tx, row.node) if tx.version > 1 else ""
+    waits_for = _node_to_wait_for(tx, row)
     step = message("step.node-away", node=waits_for) if waits_for else None
     return OperationStarted(row.id, set_desired(tx, row, kind, step=step, **columns), row.node, waits_for)
 

@@ -62,7 +62,7 @@ async def test_every_failed_sign_in_gets_same_response(sign_in: SignIn):
         with pytest.raises(Unauthenticated) as caught:
             await sign_in.login(email, password)
         failures.append((caught.value.body(), tuple(sign_in.proposed)))
-    assert len(set(failures)) == 1
+    assert failures == [failures[0]] * 3
     assert failures[0][1] == ("CountAttempt",)
     lines = [json.loads(line) for line in sign_in.log_output.getvalue().splitlines()]
     assert [(line["account"], line["address"]) for line in lines] == [

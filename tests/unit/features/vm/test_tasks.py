@@ -5,6 +5,8 @@ import pytest
 from girginosvm.core.errors import Conflict, Problem, ResourceExhausted
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.firewall.commands import SetPreset
+from girginosvm.features.guest.cloud_init import ShowUserData, UserData
+from girginosvm.features.guest.handlers import HANDLERS
 from girginosvm.features.guest.network_reset import ResetNetwork
 from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
@@ -39,6 +41,12 @@ async def do(harness, command):
 
 def show(harness, vm):
     return ShowVm(vm=vm).fetch(harness.engine.reader)
+
+
+async def test_user_data_is_shown_without_a_draft(harness):
+    vm = create_vm(harness.engine, "web", user_data="#cloud-config")["vm"]
+    shown = await HANDLERS[ShowUserData](harness.context, ShowUserData(vm=vm), None)
+    assert shown == UserData(harness.context.decrypt("#cloud-config"), False)
 
 
 def booked_bytes(harness):

@@ -1,0 +1,22 @@
+"""What version 1 of the commands for VMs does differently. Old log entries must give the same rows."""
+
+from girginosvm.core.errors import Conflict
+from girginosvm.features.vm.records import Vm
+from girginosvm.state.tx import Tx
+
+
+def deletion_waits(tx: Tx, row: Vm) -> bool:
+    """Return False: a request to delete a VM cannot be taken back."""
+    return False
+
+
+def node_to_wait_for(tx: Tx, row: Vm) -> str:
+    """Return no name: a request does not say that it waits for an unreachable node."""
+    return ""
+
+
+def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None:
+    """Insert an existing disk, unless a VM on any node has that path. Retained disks are not looked at."""
+    if tx.one("SELECT 1 FROM vm_disk WHERE path = ?", (path,)):
+        raise Conflict("disk-taken", f"{path} is a disk of another VM")
+    tx.insert("vm_disk", vm=vm, n=n, path=path, **columns)

@@ -12,6 +12,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.service import node_name
 
@@ -33,4 +34,7 @@ async def ask_node(
             return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=kind)
     except TimeoutError as error:
         name = await context.read(lambda reader: node_name(reader, node))
-        raise Unavailable("node-unreachable", f"node {name} did not answer within {timeout_s:g} s") from error
+        raise Unavailable(
+            "node-unreachable",
+            phrase("node {name} did not answer within {timeout_s} s", name=name, timeout_s=f"{timeout_s:g}"),
+        ) from error

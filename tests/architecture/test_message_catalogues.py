@@ -27,7 +27,7 @@ CATALOGUES = {
     "check.": diagnostics.MESSAGES,
     "advice.": diagnostics.ADVICE,
     "placed.": PLACEMENT_MESSAGES,
-    "says.": core.MESSAGES,
+    "says.": {code: text for code, text in core.MESSAGES.items() if not code.startswith("placed.")},
 }
 CATALOGUE_LINE = re.compile(r'^  ("(?:[^"\\]|\\.)+"): ("(?:[^"\\]|\\.)*"),$', re.M)
 # Advice that consists of commands of these programs is the same in every language.
@@ -133,8 +133,8 @@ def test_message_codes_match_catalogue() -> None:
     }
     # The source uses these without a literal code, because they have no values.
     without_values = {"step.accepted", "step.done", "step.failed", "fault.missing"}
-    silent = {code for code in core.MESSAGES if "silent" in code}
-    catalogue_codes = {code for code in core.MESSAGES if not code.startswith(("event.", "wants.", "kept."))}
+    silent = {code for code in core.MESSAGES if code.startswith("level.") and "silent" in code}
+    catalogue_codes = {code for code in core.MESSAGES if not code.startswith(("event.", "placed.", "wants.", "kept."))}
     assert {"level.silent"} | catalogue_codes == used | without_values | silent
 
 

@@ -143,9 +143,14 @@ MESSAGES: Final = {
 }
 
 
+def register_messages(kind: str, texts: Mapping[str, str]) -> None:
+    """Add a feature's texts to the catalogue, as ``KIND.CODE``."""
+    MESSAGES.update({f"{kind}.{code}": text for code, text in texts.items()})
+
+
 def register_event_messages(texts: Mapping[str, str]) -> None:
     """Add a feature's texts of the event log, by event kind, as ``event.KIND``."""
-    MESSAGES.update({f"event.{kind}": text for kind, text in texts.items()})
+    register_messages("event", texts)
 
 
 class Message(msgspec.Struct, frozen=True):

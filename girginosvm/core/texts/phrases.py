@@ -21,8 +21,8 @@ def phrase(template: str, /, **values: object) -> Message:
 
 
 def clauses(parts: Iterable[Message | str]) -> Message:
-    """Join one or more texts with semicolons."""
-    *others, joined = parts
+    """Join texts with semicolons."""
+    *others, joined = list(parts) or [""]
     for part in reversed(others):
         joined = phrase("{first}; {rest}", first=part, rest=joined)
     return joined if isinstance(joined, Message) else phrase("{text}", text=joined)

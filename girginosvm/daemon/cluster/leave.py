@@ -42,7 +42,7 @@ _MAX_TRANSFER_ATTEMPTS: Final = 25
 _MAX_VOTE_CHECKS: Final = 50
 _POLL_INTERVAL_S: Final = 0.2
 _RESTART_DELAY_S: Final = 0.3  # the answer is sent first
-_MEMBER_DOWN_HINT: Final = (
+_MEMBER_DOWN_HINT: Final = phrase(
     "start these nodes; if one is lost for good, remove it: girginosvm membership remove NODE --lost"
 )
 
@@ -92,7 +92,7 @@ class LeaveHandler:
                 await self._query_database(lambda reader: nodes.vm_names_on(reader, self._identity.member))
             )
         if self._in_progress:
-            raise Unavailable("leaving", "this node is already leaving its cluster", retry_after_s=5)
+            raise Unavailable("leaving", phrase("this node is already leaving its cluster"), retry_after_s=5)
         self._in_progress = True
         try:
             return await self._run_leave(rows, actor, retained, was_removed=was_removed)
@@ -109,7 +109,10 @@ class LeaveHandler:
             reason = vote_needed_reason(create_cluster_view(await self._client.status(), rows))
             if reason:
                 raise Unavailable(
-                    "vote-needed", f"this node cannot leave now: {reason}", hint=_MEMBER_DOWN_HINT, retry_after_s=5
+                    "vote-needed",
+                    phrase("this node cannot leave now: {reason}", reason=reason),
+                    hint=_MEMBER_DOWN_HINT,
+                    retry_after_s=5,
                 )
             await self._transfer_leadership(rows)
             await self._propose_removal(actor)
@@ -144,7 +147,9 @@ class LeaveHandler:
                 await self._client.transfer_leadership(successor)
             await asyncio.sleep(_POLL_INTERVAL_S)
         raise Unavailable(
-            "leads-still", "this node is still the leader: no other voting node has taken over yet", retry_after_s=2
+            "leads-still",
+            phrase("this node is still the leader: no other voting node has taken over yet"),
+            retry_after_s=2,
         )
 
     async def _propose_removal(self, actor: Actor) -> None:
@@ -169,11 +174,18 @@ class LeaveHandler:
             if self._is_removed() or self._identity.member not in status.voters:
                 return
             await asyncio.sleep(_POLL_INTERVAL_S)
-        detail = "this node was removed from its cluster, but is still a voting node"
+        detail = phrase("this node was removed from its cluster, but is still a voting node")
         reason = vote_needed_reason(create_cluster_view(status, rows))
         if reason:
-            raise Unavailable("votes-still", f"{detail}: {reason}", hint=_MEMBER_DOWN_HINT, retry_after_s=5)
-        raise Unavailable("votes-still", f"{detail}; repeat the command in a few seconds", retry_after_s=2)
+            raise Unavailable(
+                "votes-still",
+                phrase("{detail}: {reason}", detail=detail, reason=reason),
+                hint=_MEMBER_DOWN_HINT,
+                retry_after_s=5,
+            )
+        raise Unavailable(
+            "votes-still", phrase("{detail}; repeat the command in a few seconds", detail=detail), retry_after_s=2
+        )
 
 
 def vote_needed_reason(view: ClusterView) -> str:
@@ -197,13 +209,16 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
     if removed or service.membership_of(reader, member) == "gone":
         return True
     if len(rows) < 2:
-        raise Conflict("alone", "this node is in no cluster with other nodes")
+        raise Conflict("alone", phrase("this node is in no cluster with other nodes"))
     if not any(row.id != member and row.id not in plan.draining_members(rows) for row in rows):
         names = ", ".join(row.name for row in rows if row.id != member)
         raise SafetyCheckFailed(
             "last-member",
-            f"this node cannot leave: all other nodes are drained ({names}), and none can take over its vote",
-            hint="girginosvm membership undrain NODE, for a node that stays",
+            phrase(
+                "this node cannot leave: all other nodes are drained ({names}), and none can take over its vote",
+                names=names,
+            ),
+            hint=phrase("girginosvm membership undrain NODE, for a node that stays"),
         )
     if obstacle := removals.find_obstacle(reader, REGISTRY.holdings, "node", member):
         hint = phrase(
@@ -217,7 +232,10 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
     if copies:
         raise InUse(
             "node-has-copies",
-            f"this node cannot leave: it has copies of the disks of {removal_preview.format_names(copies)}",
+            phrase(
+                "this node cannot leave: it has copies of the disks of {copies}",
+                copies=removal_preview.format_names(copies),
+            ),
             hint=f"girginosvm ha unprepare {copies[0]}",
         )
     return False
@@ -226,12 +244,15 @@ def check_can_leave(reader: Reader, member: str, *, removed: bool) -> bool:
 def confirmation_error(vms: tuple[str, ...]) -> SafetyCheckFailed:
     """The error without confirmation. Only a node that was removed from its cluster may have VMs (``vms``)."""
     if not vms:
-        detail = "leaving the cluster needs confirmation: this node becomes a new cluster of its own"
+        detail = phrase("leaving the cluster needs confirmation: this node becomes a new cluster of its own")
         return SafetyCheckFailed("confirm-missing", detail, hint="--confirm")
     return SafetyCheckFailed(
         "confirm-missing",
-        f"this node was removed from its cluster and has {removal_preview.format_vm_count(vms)}: if it leaves, they "
-        "keep running, but unmanaged",
-        hint="to keep them managed, join the cluster again: girginosvm membership join; to leave all the same: "
-        "--confirm",
+        phrase(
+            "this node was removed from its cluster and has {vms}: if it leaves, they keep running, but unmanaged",
+            vms=removal_preview.format_vm_count(vms),
+        ),
+        hint=phrase(
+            "to keep them managed, join the cluster again: girginosvm membership join; to leave all the same: --confirm"
+        ),
     )

@@ -5,11 +5,12 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import FieldError, Invalid, NotFound
+from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.fields import NameOrId, ReportNumber, field
 from girginosvm.core.host.network_types import PinViolation
 from girginosvm.core.host.networks import parse_address
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.arpguard.queries import describe_port
 from girginosvm.features.arpguard.records import find_pin, reported_violations
 from girginosvm.features.network.records import Network, get_network
@@ -26,8 +27,12 @@ def gateway_address(network: Network, text: str) -> str:
     try:
         return str(parse_address(text or network.gateway or network.gateway6))
     except ValueError as error:
-        detail = f"{text!r} is not an IP address" if text else f"network {network.name} has no gateway; use --ip"
-        raise Invalid("address-invalid", detail, errors=(FieldError("/ip", detail),)) from error
+        detail = (
+            phrase("{value} is not an IP address", value=repr(text))
+            if text
+            else phrase("network {network} has no gateway; use --ip", network=network.name)
+        )
+        raise Invalid("address-invalid", detail, errors=(field_error("/ip", detail),)) from error
 
 
 @action(
@@ -91,7 +96,11 @@ class UnpinGateway(Command, frozen=True, kw_only=True):
         network = get_network(tx, self.bridge)
         address, bridge = gateway_address(network, self.ip), network.bridge
         if not tx.execute("DELETE FROM pin WHERE network = ? AND address = ?", (self.bridge, address)):
-            raise NotFound("pin-missing", f"{address} is not pinned on {bridge}", hint="girginosvm arpguard status")
+            raise NotFound(
+                "pin-missing",
+                phrase("{address} is not pinned on {bridge}", address=address, bridge=bridge),
+                hint="girginosvm arpguard status",
+            )
         tx.event(
             "network.unpinned", "network", self.bridge, event_text("network.unpinned", address=address, bridge=bridge)
         )

@@ -7,8 +7,9 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import FieldError, Invalid, SafetyCheckFailed
+from girginosvm.core.errors import Invalid, SafetyCheckFailed, field_error
 from girginosvm.core.host.networks import parse_mac
+from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.arpguard.commands import PinGateway, gateway_address
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.records import get_network
@@ -21,15 +22,23 @@ async def ask_gateway(context: NodeContext, command: PinGateway, actor: Actor) -
     try:
         macs = tuple(sorted(set(map(parse_mac, command.macs))))
     except ValueError as error:
-        raise Invalid("address-invalid", str(error), errors=(FieldError("/macs", str(error)),)) from error
+        raise Invalid("address-invalid", reason_of(error), errors=(field_error("/macs", reason_of(error)),)) from error
     if not (command.force and macs):
         answers = (await context.host.neighbours.probe(network.bridge, (address,))).get(address, ())
         if not (set(macs) & set(answers) if macs else len(answers) == 1):
-            found = f"answers as {' and '.join(answers)}" if answers else "does not answer"
+            found = (
+                phrase("answers as {answers}", answers=" and ".join(answers)) if answers else phrase("does not answer")
+            )
             raise SafetyCheckFailed(
                 "gateway-differs",
-                f"nothing was pinned: {address} {found} on bridge {network.bridge} of node {context.node_name}",
-                hint="a wrong pin disconnects every VM on the bridge; if you are sure, use --mac with --force",
+                phrase(
+                    "nothing was pinned: {address} {found} on bridge {bridge} of node {node}",
+                    address=address,
+                    found=found,
+                    bridge=network.bridge,
+                    node=context.node_name,
+                ),
+                hint=phrase("a wrong pin disconnects every VM on the bridge; if you are sure, use --mac with --force"),
             )
         macs = macs or answers
     return msgspec.structs.replace(command, ip=address, macs=macs)

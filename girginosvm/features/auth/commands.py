@@ -9,6 +9,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import legacy, passwords, service, sign_in_attempts, token_ownership
 from girginosvm.features.auth.records import (
     Account,
@@ -60,7 +61,9 @@ class CreateUser(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> UserResult:
         email = self._stored_email(tx)
         if tx.one("SELECT 1 FROM user WHERE email = ?", (email,)):
-            raise Conflict("user-exists", f"cannot create user {email}: a user with this e-mail address exists")
+            raise Conflict(
+                "user-exists", phrase("cannot create user {email}: a user with this e-mail address exists", email=email)
+            )
         user = tx.new_id()
         tx.insert(
             "user",
@@ -105,7 +108,7 @@ class CreateFirstAdministrator(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> UserResult:
         if tx.one("SELECT 1 FROM user LIMIT 1"):
             raise Conflict(
-                "administrator-exists", "cannot create the first administrator: the cluster has users already"
+                "administrator-exists", phrase("cannot create the first administrator: the cluster has users already")
             )
         return CreateUser(email=self.email, password=self.password, role="admin").apply(tx)
 
@@ -170,7 +173,8 @@ class DisableUser(Command, frozen=True, kw_only=True):
         other = tx.one("SELECT 1 FROM user WHERE role = 'admin' AND disabled = 0 AND id <> ? LIMIT 1", (self.user,))
         if account.role is Role.ADMIN and other is None:
             raise SafetyCheckFailed(
-                "last-administrator", f"cannot lock {account.email}: this is the last active administrator"
+                "last-administrator",
+                phrase("cannot lock {email}: this is the last active administrator", email=account.email),
             )
         tx.execute("UPDATE user SET disabled = 1 WHERE id = ?", (self.user,))
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
@@ -232,5 +236,5 @@ class UnlockUser(Command, frozen=True, kw_only=True):
 def _get_user(tx: Tx, user: str) -> Account:
     account = find_account_by_id(tx, user)
     if account is None:
-        raise NotFound("user-missing", f"user {user} does not exist")
+        raise NotFound("user-missing", phrase("user {user} does not exist", user=user))
     return account

@@ -10,8 +10,10 @@ from functools import cache
 from itertools import pairwise
 from typing import Final
 
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.system.package_data import ASSETS
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 MIN_LENGTH: Final = 12
 # A common word stays common with up to this many digits and signs around it, such as a year.
@@ -30,28 +32,28 @@ def check(password: str, email: str = "", *, field: str = "password") -> None:
     if reason:
         raise Invalid(
             "password-weak",
-            f"the password is too weak: {reason}",
-            errors=(FieldError(f"/{field}", reason),),
-            hint="use for example four unrelated words",
+            phrase("the password is too weak: {reason}", reason=reason),
+            errors=(field_error(f"/{field}", reason),),
+            hint=phrase("use for example four unrelated words"),
         )
 
 
-def weakness(password: str, email: str = "") -> str:
+def weakness(password: str, email: str = "") -> Message | str:
     """Return why a password is easy to guess, or an empty string."""
     text = password.casefold()
     if len(password) < MIN_LENGTH:
-        return f"it has fewer than {MIN_LENGTH} characters"
+        return phrase("it has fewer than {min_length} characters", min_length=MIN_LENGTH)
     if _is_repetition(text):
-        return "it repeats the same few characters"
+        return phrase("it repeats the same few characters")
     if _count_breaks(text) <= 1:
-        return "it is a sequence such as 123456 or abcdef"
+        return phrase("it is a sequence such as 123456 or abcdef")
     word = _AFFIX.sub("", text)
     if len(text) - len(word) <= _MAX_AFFIX_LENGTH or _count_breaks(text.replace(word, "", 1)) <= 1:
         if word in _KEYBOARD_ROWS or word in _KEYBOARD_ROWS[::-1] or _spellings(word) & common_passwords():
-            return "it is one of the most common passwords"
+            return phrase("it is one of the most common passwords")
         name, _, domain = email.casefold().partition("@")
         if name and word in (name, domain, f"{name}@{domain}", _AFFIX.sub("", name), domain.partition(".")[0]):
-            return "it is the user's own e-mail address"
+            return phrase("it is the user's own e-mail address")
     return ""
 
 

@@ -6,9 +6,10 @@ import re
 from typing import Final
 
 from girginosvm.core.access import Role
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.text import lowercase_email
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import legacy, passwords, sign_in_attempts, token_ownership
 from girginosvm.features.auth.records import (
     Session,
@@ -72,8 +73,10 @@ def check_credentials(email: str, password: str, *, field_prefix: str = "") -> N
     ``field_prefix`` is the beginning of both field names in the request.
     """
     if not EMAIL.fullmatch(email.strip()):
-        detail = f"invalid value {email[:100]!r}; expected an e-mail address such as ada@example.org"
-        raise Invalid("body-invalid", detail, errors=(FieldError(f"/{field_prefix}email", detail),))
+        detail = phrase(
+            "invalid value {email}; expected an e-mail address such as ada@example.org", email=repr(email[:100])
+        )
+        raise Invalid("body-invalid", detail, errors=(field_error(f"/{field_prefix}email", detail),))
     passwords.check(password, email.strip(), field=f"{field_prefix}password")
 
 

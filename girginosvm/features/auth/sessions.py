@@ -12,6 +12,7 @@ from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, Forbidden, Unauthenticated
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import legacy, responses, sign_in_attempts, tokens
 from girginosvm.features.auth.commands import Password
 from girginosvm.features.auth.records import (
@@ -76,7 +77,7 @@ class OpenSession(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Answer:
         account = find_account_by_id(tx, self.user)
         if account is None or account.disabled or not self._has_checked_password(tx, account):
-            raise Unauthenticated("sign-in-failed", "wrong e-mail address or password")
+            raise Unauthenticated("sign-in-failed", phrase("wrong e-mail address or password"))
         return _create_session(tx, account, self.token_hash, self.address, self._record_success(tx, account))
 
     @since(version=2, before=legacy.accept_any_password)
@@ -128,7 +129,7 @@ class ReplacePassword(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Answer:
         account = find_account_by_id(tx, self.user)
         if account is None or account.disabled or self.checked != tokens.digest(account.password_hash):
-            raise Forbidden("password-wrong", "the current password is wrong")
+            raise Forbidden("password-wrong", phrase("the current password is wrong"))
         tx.execute("UPDATE user SET password_hash = ?, must_change = 0 WHERE id = ?", (self.password, self.user))
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
         sign_in_attempts.forget_sources(tx, self.user)
@@ -154,11 +155,13 @@ class RotateSession(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Answer:
         session = find_session(tx, self.token_hash)
         if session is None or session.expires_at_ms <= tx.log_time_ms:
-            raise Unauthenticated("token-invalid", "invalid or expired token")
+            raise Unauthenticated("token-invalid", phrase("invalid or expired token"))
         left_ms = session.expires_at_ms - tx.log_time_ms
         if left_ms > REFRESH_WINDOW_MS:
             wait_s = -(-(left_ms - REFRESH_WINDOW_MS) // 1000)
-            detail = f"a session can only be renewed in its last 5 minutes, which begin in {wait_s} s"
+            detail = phrase(
+                "a session can only be renewed in its last 5 minutes, which begin in {wait_s} s", wait_s=wait_s
+            )
             raise Conflict("refresh-too-early", detail, retry_after_s=wait_s)
         expires_at_ms = _limit_session_end(tx, session, tx.log_time_ms + SESSION_DURATION_MS)
         tx.execute(
@@ -174,7 +177,9 @@ def _limit_session_end(tx: Tx, session: Session, expires_at_ms: int) -> int:
     expires_at_ms = min(expires_at_ms, session.created_at_ms + MAX_SESSION_MS)
     if expires_at_ms <= session.expires_at_ms:
         raise Conflict(
-            "session-ends", "the session cannot be renewed: it ends 24 hours after sign-in", hint="sign in again"
+            "session-ends",
+            phrase("the session cannot be renewed: it ends 24 hours after sign-in"),
+            hint=phrase("sign in again"),
         )
     return expires_at_ms
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from girginosvm.core.errors import Unauthenticated
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth.records import (
     find_account,
 )
@@ -124,13 +125,15 @@ def forget_sources(tx: Tx, user: str) -> None:
 def lockout_error(left_ms: int) -> Unauthenticated:
     """Return the error for too many attempts. It is the same whether or not the account exists."""
     seconds = max(1, -(-left_ms // 1000))
-    detail = f"too many failed sign-in attempts for this user from this address; try again in {seconds} s"
+    detail = phrase(
+        "too many failed sign-in attempts for this user from this address; try again in {seconds} s", seconds=seconds
+    )
     return Unauthenticated("locked-out", detail, retry_after_s=seconds)
 
 
 def _throttled_error(left_ms: int) -> Unauthenticated:
     seconds = max(1, -(-left_ms // 1000))
-    detail = f"too many failed sign-in attempts; the next attempt is possible in {seconds} s"
+    detail = phrase("too many failed sign-in attempts; the next attempt is possible in {seconds} s", seconds=seconds)
     return Unauthenticated("locked-out", detail, retry_after_s=seconds)
 
 

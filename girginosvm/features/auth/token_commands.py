@@ -8,6 +8,7 @@ from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import responses, token_ownership
 from girginosvm.features.auth.commands import RoleName
 from girginosvm.features.auth.records import (
@@ -47,7 +48,8 @@ class RecordToken(Command, frozen=True, kw_only=True, rename={"reuse_existing": 
             return {"token": row.id, "expires_at_ms": row.expires_at_ms}
         if row is not None:
             raise Conflict(
-                "token-exists", f"cannot create token {self.name}: the name was used before. Choose another name"
+                "token-exists",
+                phrase("cannot create token {name}: the name was used before. Choose another name", name=self.name),
             )
         if not self.reuse_existing:
             token_ownership.check_token_name(tx, self.name)
@@ -86,7 +88,7 @@ class RevokeToken(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = find_token(tx, self.token)
         if row is None:
-            raise NotFound("token-missing", f"API token {self.token} does not exist")
+            raise NotFound("token-missing", phrase("API token {token} does not exist", token=self.token))
         if row.revoked_at_ms is None:
             tx.execute("UPDATE token SET revoked_at_ms = ? WHERE id = ?", (tx.log_time_ms, self.token))
             tx.event("token.revoked", "token", self.token, event_text("token.revoked", name=row.name))

@@ -9,6 +9,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, Forbidden
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth.records import (
     find_token_by_name,
 )
@@ -52,7 +53,10 @@ def revoke_tokens_of(tx: Tx, email: str) -> tuple[str, ...]:
 def check_token_name(tx: Tx, name: str) -> None:
     """Raise Conflict ``name-reserved`` if the platform or a node already has this name in the event log."""
     if name in RESERVED_NAMES or membership.is_called(tx, name):
-        raise Conflict("name-reserved", f"the name {name} is reserved: the event log uses it for the system or a node")
+        raise Conflict(
+            "name-reserved",
+            phrase("the name {name} is reserved: the event log uses it for the system or a node", name=name),
+        )
 
 
 def check_not_own_account(tx: Tx, email: str) -> None:
@@ -60,6 +64,6 @@ def check_not_own_account(tx: Tx, email: str) -> None:
     if tx.actor.kind == "token" and tx.actor.name in tokens_created_by(tx, email):
         raise Forbidden(
             "own-account",
-            f"the token {tx.actor.name} cannot unlock {email}: this user created it",
-            hint="ask another administrator, or run the command as root on a node",
+            phrase("the token {actor} cannot unlock {email}: this user created it", actor=tx.actor.name, email=email),
+            hint=phrase("ask another administrator, or run the command as root on a node"),
         )

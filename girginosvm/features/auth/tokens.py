@@ -7,6 +7,7 @@ import hashlib
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unauthenticated
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import token_ownership
 from girginosvm.features.auth.records import (
     find_account_by_id,
@@ -83,4 +84,4 @@ def expected_actor_rows(reader: Reader, actor: Actor) -> tuple[ExpectedRows, ...
 
 def invalid_token() -> Unauthenticated:
     """Return the error for every token that is not accepted, whatever the reason."""
-    return Unauthenticated("token-invalid", "invalid or expired token")
+    return Unauthenticated("token-invalid", phrase("invalid or expired token"))

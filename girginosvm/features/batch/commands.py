@@ -5,8 +5,9 @@ from typing import Annotated, Any, ClassVar, Final, get_type_hints
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import FieldError, Invalid, Problem
+from girginosvm.core.errors import Invalid, Problem, field_error
 from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.operation import service as operations
 from girginosvm.features.snapshot.commands import CreateSnapshot
@@ -48,8 +49,12 @@ class BatchCommand(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if self.single is MigrateVm and len(self.vms) > MAX_MIGRATIONS:
-            detail = f"at most {MAX_MIGRATIONS} VMs can be migrated in one batch, not {len(self.vms)}"
-            raise Invalid("body-invalid", detail, errors=(FieldError("/vms", detail),))
+            detail = phrase(
+                "at most {max_migrations} VMs can be migrated in one batch, not {count}",
+                max_migrations=MAX_MIGRATIONS,
+                count=len(self.vms),
+            )
+            raise Invalid("body-invalid", detail, errors=(field_error("/vms", detail),))
         self.for_vm(self.vms[0]).validate()
 
     def apply(self, tx: Tx) -> BatchStarted:

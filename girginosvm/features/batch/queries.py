@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.action import Query, action
 from girginosvm.core.errors import NotFound, ProblemBody
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.operation.queries import shown_problem
 from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.state.reader import Reader
@@ -59,7 +60,7 @@ class ListBatchResults(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> BatchResults:
         if not reader.one("SELECT 1 FROM operation WHERE id = ? AND noun = 'batch'", (self.operation,)):
-            detail = f"operation {self.operation} is not one for several VMs"
+            detail = phrase("operation {operation} is not one for several VMs", operation=self.operation)
             raise NotFound("operation-missing", detail, hint=f"girginosvm operation show {self.operation}")
         rows = reader.all(
             "SELECT r.*, node.name AS node_name FROM batch_result r LEFT JOIN node ON node.id = r.node "

@@ -15,6 +15,7 @@ from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center import certificates
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
@@ -63,7 +64,7 @@ class OrderCertificate(Command, frozen=True, kw_only=True):
     ] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        raise Conflict("not-looked-up", "the CA was not asked for its terms before the command was proposed")
+        raise Conflict("not-looked-up", phrase("the CA was not asked for its terms before the command was proposed"))
 
 
 @action(
@@ -140,7 +141,7 @@ class StartAcmeOrder(Command, frozen=True, kw_only=True):
         nodes.require_own_node(tx, self.node)
         account = certificates.get_account(tx)
         if account is None or account.order_number != self.previous or tx.log_time_ms < account.retry_at_ms:
-            raise PreconditionFailed("acme-order-passed", "no certificate is to be ordered now")
+            raise PreconditionFailed("acme-order-passed", phrase("no certificate is to be ordered now"))
         tx.execute("DELETE FROM center_challenge")
         tx.execute("DELETE FROM center_challenge_found")
         retry_ms = 1000 * retry_delay_s(account.failures + 1, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
@@ -238,7 +239,7 @@ def _require_order(tx: Tx, order: int) -> certificates.AcmeAccount:
     """Return the account. Raises PreconditionFailed ``acme-order-passed`` unless this order is the last."""
     account = certificates.get_account(tx)
     if account is None or account.order_number != order:
-        raise PreconditionFailed("acme-order-passed", f"order {order} was replaced or cancelled")
+        raise PreconditionFailed("acme-order-passed", phrase("order {order} was replaced or cancelled", order=order))
     return account
 
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 from typing import Annotated, Final, Literal
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center import acme_commands, certificates
 from girginosvm.features.center.responses import StoredCertificate
 from girginosvm.features.timestamps import rfc3339
@@ -55,7 +56,7 @@ class SetCertificate(Command, frozen=True, kw_only=True):
     ] = ""
 
     def apply(self, tx: Tx) -> StoredCertificate:
-        raise Conflict("not-looked-up", "the certificate was not read before the command was proposed")
+        raise Conflict("not-looked-up", phrase("the certificate was not read before the command was proposed"))
 
 
 @action(
@@ -127,9 +128,13 @@ def check_names(reader: Reader | Tx, names: tuple[str, ...]) -> list[str]:
     hosts = certificates.public_hosts(reader)
     missing = certificates.uncovered_hosts(hosts, names)
     if hosts and len(missing) == len(hosts):
-        detail = f"the certificate is for {', '.join(names[:5])}, but users open {', '.join(hosts[:5])}"
-        hint = "to change the public URL: girginosvm center promote NODE --public-url URL"
-        raise Invalid("certificate-unsuitable", detail, hint=hint, errors=(FieldError("/cert", detail),))
+        detail = phrase(
+            "the certificate is for {names}, but users open {hosts}",
+            names=", ".join(names[:5]),
+            hosts=", ".join(hosts[:5]),
+        )
+        hint = phrase("to change the public URL: girginosvm center promote NODE --public-url URL")
+        raise Invalid("certificate-unsuitable", detail, hint=hint, errors=(field_error("/cert", detail),))
     return missing
 
 
@@ -152,7 +157,9 @@ class RemoveCertificate(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, bool]:
         had_certificate = bool(tx.execute("DELETE FROM center_certificate WHERE one = ?", (1,)))
         if not acme_commands.cancel_orders(tx) and not had_certificate:
-            raise NotFound("center-certificate-missing", "the centers already use certificates of the cluster's CA")
+            raise NotFound(
+                "center-certificate-missing", phrase("the centers already use certificates of the cluster's CA")
+            )
         tx.event("center.certificate.removed", "center", "", event_text("center.certificate.removed"))
         return {"removed": True}
 

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center.service import host_of
 from girginosvm.features.membership import service as members
 from girginosvm.state.reader import Reader
@@ -156,7 +157,7 @@ def require_dns_names(reader: Reader | Tx) -> list[str]:
     if not names:
         raise Conflict(
             "center-name-missing",
-            "no center has a DNS name in its public URL, for which a CA could issue a certificate",
+            phrase("no center has a DNS name in its public URL, for which a CA could issue a certificate"),
             hint="girginosvm center promote NODE --public-url https://center.example.net:1997",
         )
     return names

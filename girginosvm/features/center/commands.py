@@ -8,10 +8,11 @@ from __future__ import annotations
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import FieldError, Invalid, NotFound, SafetyCheckFailed
+from girginosvm.core.errors import Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.parsing.host_port import is_host_port
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import service as auth
 from girginosvm.features.center import service
 from girginosvm.features.membership.records import (
@@ -81,15 +82,21 @@ class PromoteCenter(Command, frozen=True, kw_only=True):
     def validate(self) -> None:
         """Check the public URL and the credentials. An invalid URL would also block the renewal of the certificate."""
         if not service.host_of(self.public_url):
-            detail = f"{self.public_url!r} is not a URL that a browser can open (example: https://HOST:PORT)"
-            raise Invalid("body-invalid", detail, errors=(FieldError("/public_url", detail),))
+            detail = phrase(
+                "{public_url} is not a URL that a browser can open (example: https://HOST:PORT)",
+                public_url=repr(self.public_url),
+            )
+            raise Invalid("body-invalid", detail, errors=(field_error("/public_url", detail),))
         if self.admin_password:
             auth.check_credentials(self.admin_email, self.admin_password, field_prefix="admin_")
 
     def apply(self, tx: Tx) -> dict[str, str]:
         name = _select_name(tx, self.node)
         if not is_host_port(self.bind):
-            raise Invalid("body-invalid", f"{self.bind!r} is not an IP address with port (example: 0.0.0.0:1997)")
+            raise Invalid(
+                "body-invalid",
+                phrase("{bind} is not an IP address with port (example: 0.0.0.0:1997)", bind=repr(self.bind)),
+            )
         if self.admin_password:
             auth.set_administrator(tx, self.admin_email, self.admin_password)
         previous = tx.load_one(_Promotion, "SELECT created_index, at_ms FROM center WHERE node = ?", (self.node,))
@@ -138,11 +145,11 @@ class DemoteCenter(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         name = _select_name(tx, self.node)
         if tx.one("SELECT 1 FROM center WHERE node = ?", (self.node,)) is None:
-            raise NotFound("center-missing", f"node {name} is not a center")
+            raise NotFound("center-missing", phrase("node {name} is not a center", name=name))
         if not self.confirm:
             raise SafetyCheckFailed(
                 "confirm-missing",
-                f"node {name} is still a center: closing its address needs confirmation",
+                phrase("node {name} is still a center: closing its address needs confirmation", name=name),
                 hint="--confirm",
             )
         tx.execute("DELETE FROM center WHERE node = ?", (self.node,))
@@ -179,6 +186,9 @@ def _select_name(tx: Tx, node: str) -> str:
     if row is None:
         raise NotFound(
             "member-missing",
-            f"node {node} is not a member of the cluster yet: it has no address that other nodes can reach",
+            phrase(
+                "node {node} is not a member of the cluster yet: it has no address that other nodes can reach",
+                node=node,
+            ),
         )
     return row.name

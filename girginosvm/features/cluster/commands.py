@@ -7,6 +7,7 @@ from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster import responses
@@ -44,7 +45,7 @@ class InitCluster(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         if tx.one("SELECT 1 FROM event WHERE kind = 'cluster.founded' LIMIT 1"):
-            raise Conflict("founded", "the cluster already exists")
+            raise Conflict("founded", phrase("the cluster already exists"))
         AddPool(name="default", path=self.pool_path, reserve_percent=self.reserve_percent).apply(tx)
         AddNetwork(
             name="default",
@@ -80,7 +81,7 @@ class StoreKeyFingerprint(Command, frozen=True, kw_only=True):
         if stored != self.mark:
             raise Conflict(
                 "cluster-key-damaged",
-                "the secrets of this cluster are encrypted with another cluster key than this node's",
+                phrase("the secrets of this cluster are encrypted with another cluster key than this node's"),
             )
         return {"recorded": False}
 
@@ -104,12 +105,14 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, Any]:
         if self.level <= tx.level:
-            raise PreconditionFailed("level-passed", f"the cluster already has feature level {tx.level}")
+            raise PreconditionFailed(
+                "level-passed", phrase("the cluster already has feature level {level}", level=tx.level)
+            )
         decision = feature_levels.decide_level(
             tx.level, nodes.node_releases(tx), frozenset(self.voters), tx.log_time_ms, reached=frozenset(self.reached)
         )
         if decision.level < self.level:
-            raise Conflict("level-held", decision.reason)
+            raise Conflict("level-held", decision.message)
         migrations = tx.raise_level(self.level, self.steps)
         text = event_text("cluster.level-raised", level=self.level, why=[decision.message])
         tx.event(

@@ -8,6 +8,7 @@ from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.action import ChunkedQuery, ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.auth import service as auth
 from girginosvm.features.event.responses import Event, Events, VerifyResult
@@ -163,8 +164,13 @@ class VerifyEvents(ChunkedQuery, frozen=True, kw_only=True):
         if result.broken_at is not None:
             raise HostError(
                 "history-broken",
-                f"the event log was altered: events from log entry {result.broken_at} on do not match their hashes",
-                hint=f"{result.position.event_count:,} events before that are unchanged",
+                phrase(
+                    "the event log was altered: events from log entry {broken_at} on do not match their hashes",
+                    broken_at=result.broken_at,
+                ),
+                hint=phrase(
+                    "{event_count} events before that are unchanged", event_count=f"{result.position.event_count:,}"
+                ),
             )
         log_index, event_number, chain_hash, event_count = result.position
         head = chain_hash.hex()
@@ -187,7 +193,9 @@ def _parse_position(text: str) -> ChainPosition:
         log_index, event_number, event_count, head = text.split(".")
         position = ChainPosition(int(log_index), int(event_number), bytes.fromhex(head), int(event_count))
     except ValueError as error:
-        raise Invalid("list-invalid", "invalid value of `after`: use the `next` of the previous answer") from error
+        raise Invalid(
+            "list-invalid", phrase("invalid value of `after`: use the `next` of the previous answer")
+        ) from error
     if not all(0 <= part < 2**63 for part in (position.log_index, position.event_number, position.event_count)):
-        raise Invalid("list-invalid", "invalid value of `after`: use the `next` of the previous answer")
+        raise Invalid("list-invalid", phrase("invalid value of `after`: use the `next` of the previous answer"))
     return position

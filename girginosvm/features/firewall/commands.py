@@ -10,6 +10,7 @@ from girginosvm.core.fields import Name, ReportNumber, VmRef, field
 from girginosvm.core.host.network_types import Verdict
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import event_text, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.records import VmFirewall, find_vm_firewall
 from girginosvm.features.firewall.rules import (
@@ -52,7 +53,7 @@ def _change(tx: Tx, firewall: VmFirewall, policy: FirewallPolicy, confirm_within
     except ValueError as error:
         raise invalid("/confirm_within", str(error)) from error
     if confirm_within and not 0 < seconds <= 86_400:
-        raise invalid("/confirm_within", "the time to confirm must be from 1s to 24h")
+        raise invalid("/confirm_within", phrase("the time to confirm must be from 1s to 24h"))
     previous, expires_at_ms = (firewall.confirmed_policy, tx.log_time_ms + seconds * 1000) if seconds else (OPEN, 0)
     service.store(tx, firewall.vm, policy, previous=previous, expires_at_ms=expires_at_ms)
     text = event_text("vm.firewall-set", name=firewall.vm_name)
@@ -111,12 +112,14 @@ class SetFirewall(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if not self.document and not self.parts():
-            raise invalid("/rules", "the rules are missing or the file is empty; use --file, --rule or --group")
+            raise invalid("/rules", phrase("the rules are missing or the file is empty; use --file, --rule or --group"))
 
     def apply(self, tx: Tx) -> FirewallChange:
         firewall = service.get_firewall(tx, self.vm)
         if self.revision not in (None, firewall.revision):
-            raise PreconditionFailed("etag-mismatch", f"the firewall of VM {firewall.vm_name} was changed meanwhile")
+            raise PreconditionFailed(
+                "etag-mismatch", phrase("the firewall of VM {vm_name} was changed meanwhile", vm_name=firewall.vm_name)
+            )
         present = firewall.policy_at(tx.log_time_ms)
         is_first = present == OPEN and (self.rules is not None or bool(self.groups))
         policy = msgspec.structs.replace(FirewallPolicy() if is_first else present, **self.parts())
@@ -184,7 +187,10 @@ class ConfirmFirewall(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         firewall = service.get_firewall(tx, self.vm)
         if firewall.expires_at_ms <= tx.log_time_ms:
-            detail = f"VM {firewall.vm_name} has no rules to confirm: they were confirmed already, or have expired"
+            detail = phrase(
+                "VM {vm_name} has no rules to confirm: they were confirmed already, or have expired",
+                vm_name=firewall.vm_name,
+            )
             raise Conflict("nothing-to-confirm", detail, hint=f"girginosvm fw show {firewall.vm_name}")
         service.store(tx, self.vm, firewall.policy)
         tx.event("vm.firewall-confirmed", "vm", self.vm, event_text("vm.firewall-confirmed", name=firewall.vm_name))

@@ -8,6 +8,7 @@ from girginosvm.core.action import Command, ListQuery, Query, action
 from girginosvm.core.errors import InUse, NotFound
 from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall.commands import Document, Rules
 from girginosvm.features.firewall.records import StoredGroup, group_named
 from girginosvm.features.firewall.rules import FirewallRule, invalid, named_groups
@@ -46,7 +47,7 @@ def find_id(reader: Reader, text: str) -> str | None:
 def _get_group(db: Database, group: str) -> StoredGroup:
     found = db.load_one(StoredGroup, "SELECT * FROM security_group WHERE id = ?", (group,))
     if found is None:
-        raise NotFound("group-missing", f"there is no security group {group}")
+        raise NotFound("group-missing", phrase("there is no security group {group}", group=group))
     return found
 
 
@@ -121,7 +122,10 @@ class SetGroup(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str | int]:
         existing = group_named(tx, self.name)
         if existing is not None and self.rules is None:
-            raise invalid("/rules", f"security group {self.name} exists; give its new rules with --file or --rule")
+            raise invalid(
+                "/rules",
+                phrase("security group {name} exists; give its new rules with --file or --rule", name=self.name),
+            )
         group, rules = existing.id if existing else tx.new_id(), msgspec.json.encode(self.rules or ()).decode()
         tx.execute(
             "INSERT INTO security_group VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET rules = excluded.rules",
@@ -158,6 +162,11 @@ class RemoveGroup(Command, frozen=True, kw_only=True):
         users = [f"VM {use.vm_name}" for use in _uses(tx, name)]
         users += [f"group {other.name}" for other in others if name in named_groups(other.rules)]
         if users:
-            raise InUse("group-in-use", f"cannot delete security group {name}: it is used by {', '.join(users[:5])}")
+            raise InUse(
+                "group-in-use",
+                phrase(
+                    "cannot delete security group {name}: it is used by {users}", name=name, users=", ".join(users[:5])
+                ),
+            )
         tx.event("group.removed", "group", self.group, event_text("group.removed", name=name))
         return {"group": self.group}

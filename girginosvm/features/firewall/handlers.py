@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.network_types import PacketRule
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.commands import SetFirewall
@@ -36,14 +37,14 @@ async def read_rules(context: NodeContext, command: SetFirewall | SetGroup, acto
     parts: dict[str, Any] = {"rules": command.rules}
     if command.document:
         if command.rules is not None:
-            raise invalid("/rules", "give the rules either in a file or with --rule")
+            raise invalid("/rules", phrase("give the rules either in a file or with --rule"))
         policy = await asyncio.to_thread(parse_rule_file, command.document)
         if isinstance(command, SetFirewall):
             parts = msgspec.structs.asdict(policy) | command.parts()
         elif policy == FirewallPolicy(rules=policy.rules):
             parts = {"rules": policy.rules}
         else:
-            raise invalid("/document", "a security group has rules only; defaults and groups belong to a VM")
+            raise invalid("/document", phrase("a security group has rules only; defaults and groups belong to a VM"))
     if parts["rules"]:
         parts["rules"] = await asyncio.to_thread(normalize, parts["rules"])
     return msgspec.structs.replace(command, document="", **parts)

@@ -5,10 +5,12 @@ from typing import Annotated, Literal
 import msgspec
 
 from girginosvm.core.action import AgentRequest, Query, action
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.network_types import Direction, PacketRule
 from girginosvm.core.host.networks import parse_address
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.effective_rules import EffectiveRules
 from girginosvm.features.firewall.rules import PORT_PROTOCOLS, FirewallPolicy, matches
@@ -111,13 +113,13 @@ class CheckPacket(Query, frozen=True, kw_only=True):
         try:
             remote = str(parse_address(self.remote))
         except ValueError as error:
-            raise _invalid("/remote", f"{self.remote!r} is not an IP address") from error
+            raise _invalid("/remote", phrase("{remote} is not an IP address", remote=repr(self.remote))) from error
         if self.protocol in PORT_PROTOCOLS and not self.port:
-            raise _invalid("/port", f"the protocol {self.protocol} needs a port")
+            raise _invalid("/port", phrase("the protocol {protocol} needs a port", protocol=self.protocol))
         policy = service.get_firewall(reader, self.vm).policy_at(reader.log_time_ms)
         nic = next((nic for nic in interfaces_of(reader, self.vm) if nic.n == self.interface), None)
         if nic is None:
-            raise _invalid("/interface", f"the VM has no interface {self.interface}")
+            raise _invalid("/interface", phrase("the VM has no interface {interface}", interface=self.interface))
         if nic.assigned and not (nic.address6 if ":" in remote else nic.address):
             return PacketVerdict(False, 0, "anti-spoofing")
         effective = EffectiveRules(reader)
@@ -128,5 +130,5 @@ class CheckPacket(Query, frozen=True, kw_only=True):
         )
 
 
-def _invalid(pointer: str, detail: str) -> Invalid:
-    return Invalid("query-invalid", detail, errors=(FieldError(pointer, detail),))
+def _invalid(pointer: str, detail: Message | str) -> Invalid:
+    return Invalid("query-invalid", detail, errors=(field_error(pointer, detail),))

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.parsing.text import fold_case
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall.rules import MAX_RULES, FirewallPolicy, FirewallRule, invalid
 
 # The words of other firewalls.
@@ -34,7 +35,11 @@ def parse_rule_file(text: str) -> FirewallPolicy:
         entries = msgspec.convert(fields.pop("rules", []), list[Any])
         if len(entries) > MAX_RULES:
             raise ValueError(
-                f"it has {len(entries)} rules, and the limit is {MAX_RULES}; a rule can list many addresses"
+                phrase(
+                    "it has {count} rules, and the limit is {max_rules}; a rule can list many addresses",
+                    count=len(entries),
+                    max_rules=MAX_RULES,
+                )
             )
         policy, rules = msgspec.convert(fields, FirewallPolicy), []
         for number, entry in enumerate(entries, 1):

@@ -10,10 +10,12 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import NAME_PATTERN
 from girginosvm.core.host.network_types import Direction, IpProtocol, PacketRule, Verdict
 from girginosvm.core.host.networks import parse_prefix
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 MAX_RULES: Final = 500
 MAX_GROUPS: Final = 16
@@ -67,9 +69,11 @@ PRESETS: Final[dict[str, FirewallPolicy]] = {
 }
 
 
-def invalid(pointer: str, reason: str) -> Invalid:
+def invalid(pointer: str, reason: Message | str) -> Invalid:
     """The error for rules that cannot be used."""
-    return Invalid("rules-invalid", f"no rule was changed: {reason}", errors=(FieldError(pointer, reason),))
+    return Invalid(
+        "rules-invalid", phrase("no rule was changed: {reason}", reason=reason), errors=(field_error(pointer, reason),)
+    )
 
 
 def normalize(rules: Iterable[FirewallRule]) -> tuple[FirewallRule, ...]:
@@ -79,17 +83,19 @@ def normalize(rules: Iterable[FirewallRule]) -> tuple[FirewallRule, ...]:
         try:
             result.append(_normalize(rule))
         except ValueError as error:
-            raise invalid(f"/rules/{index}", f"rule {index + 1}: {error}") from error
+            raise invalid(f"/rules/{index}", phrase("rule {index}: {reason}", index=index + 1, reason=error)) from error
     return tuple(result)
 
 
 def _normalize(rule: FirewallRule) -> FirewallRule:
     if rule.destination if rule.direction == "in" else rule.source:
-        raise ValueError("one side is the VM itself: use source with the direction in, and destination with out")
+        raise ValueError(
+            phrase("one side is the VM itself: use source with the direction in, and destination with out")
+        )
     if rule.ports and rule.protocol not in PORT_PROTOCOLS:
-        raise ValueError("ports need the protocol tcp, udp or sctp")
+        raise ValueError(phrase("ports need the protocol tcp, udp or sctp"))
     if (rule.source or rule.destination) and not rule.remote:
-        raise ValueError("the list of addresses is empty; to match all, leave it out")
+        raise ValueError(phrase("the list of addresses is empty; to match all, leave it out"))
     ports = ",".join(str(first) if first == last else f"{first}-{last}" for first, last in parse_ports(rule.ports))
     remote = [_normalize_remote(text.lower()) for text in rule.remote]
     return msgspec.structs.replace(rule, ports=ports).with_remote(() if "any" in remote else remote)
@@ -109,7 +115,9 @@ def parse_ports(text: str) -> tuple[tuple[int, int], ...]:
     for part in re.split(r"[\s,]+", re.sub(r"\s*[-:\u2013]\s*", "-", text.strip(" ,"))) if text else ():
         match = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", part)
         if match is None or not 1 <= int(match[1]) <= int(match[2] or match[1]) <= 65535:
-            raise ValueError(f"{part[:40]!r} is not a port from 1 to 65535, or a range such as 8000-8100")
+            raise ValueError(
+                phrase("{part} is not a port from 1 to 65535, or a range such as 8000-8100", part=repr(part[:40]))
+            )
         ranges.append((int(match[1]), int(match[2] or match[1])))
     merged: list[tuple[int, int]] = []
     for first, last in sorted(ranges):

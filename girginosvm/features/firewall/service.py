@@ -7,6 +7,7 @@ from collections.abc import Iterable
 import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall.effective_rules import EffectiveRules
 from girginosvm.features.firewall.records import (
     NO_FIREWALL,
@@ -28,9 +29,12 @@ def get_firewall(db: Database, vm: str) -> VmFirewall:
     """Return a VM with its firewall. Raises NotFound, or Conflict if the VM cannot have a firewall."""
     firewall = find_vm_firewall(db, vm)
     if firewall is None:
-        raise NotFound("vm-missing", f"there is no VM {vm}")
+        raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=vm))
     if firewall.adopted and not interfaces_of(db, vm):
-        detail = f"VM {firewall.vm_name} cannot have a firewall: it was adopted, and its interfaces are in no network"
+        detail = phrase(
+            "VM {vm_name} cannot have a firewall: it was adopted, and its interfaces are in no network",
+            vm_name=firewall.vm_name,
+        )
         raise Conflict("firewall-unsupported", detail)
     return firewall
 
@@ -53,7 +57,9 @@ def require_groups(tx: Tx, names: Iterable[str]) -> None:
     """Raise NotFound ``group-missing`` unless all these security groups exist."""
     for name in names:
         if tx.one("SELECT 1 FROM security_group WHERE name = ?", (name,)) is None:
-            raise NotFound("group-missing", f"there is no security group {name}", hint="girginosvm fw group list")
+            raise NotFound(
+                "group-missing", phrase("there is no security group {name}", name=name), hint="girginosvm fw group list"
+            )
 
 
 def apply_preset_to_new_vm(tx: Tx, vm: str, preset: str, network: str) -> None:
@@ -67,8 +73,13 @@ def require_chosen_policy(tx: Tx, vm: VmView, network_id: str) -> None:
     """Raise Conflict ``firewall-missing`` if the network has a preset, and no user has set a firewall for the VM."""
     network = get_network(tx, network_id)
     if network.firewall != "open" and not tx.one("SELECT 1 FROM firewall WHERE vm = ?", (vm.id,)):
-        detail = f"VMs in network {network.name} get the firewall {network.firewall}, but VM {vm.name} has none"
-        hint = f"choose one first, which may be open: girginosvm fw preset {vm.name} --name PRESET"
+        detail = phrase(
+            "VMs in network {network} get the firewall {firewall}, but VM {vm} has none",
+            network=network.name,
+            firewall=network.firewall,
+            vm=vm.name,
+        )
+        hint = phrase("choose one first, which may be open: girginosvm fw preset {vm} --name PRESET", vm=vm.name)
         raise Conflict("firewall-missing", detail, hint=hint)
 
 

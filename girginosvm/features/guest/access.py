@@ -3,10 +3,11 @@
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
@@ -25,8 +26,8 @@ GuestUser = Annotated[
 def _get_vm_with_agent(tx: Tx, vm: str) -> Vm:
     row = tasks.get_idle_vm(tx, vm)
     if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND state = 'running' AND agent = 1", (vm,)):
-        hint = f"start the VM, and install qemu-guest-agent in it: girginosvm vm console {row.name}"
-        raise Conflict("guest-agent-failed", f"no guest agent runs in VM {row.name}", hint=hint)
+        hint = phrase("start the VM, and install qemu-guest-agent in it: girginosvm vm console {name}", name=row.name)
+        raise Conflict("guest-agent-failed", phrase("no guest agent runs in VM {name}", name=row.name), hint=hint)
     return row
 
 
@@ -64,7 +65,11 @@ class AddSshKeys(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if not parse_authorized_keys((self.keys,)):
-            raise Invalid("body-invalid", "there is no SSH key", errors=(FieldError("/keys", "there is no SSH key"),))
+            raise Invalid(
+                "body-invalid",
+                phrase("there is no SSH key"),
+                errors=(field_error("/keys", phrase("there is no SSH key")),),
+            )
 
     def apply(self, tx: Tx) -> OperationStarted:
         task = AddSshKeysTask(user=self.user, keys=tuple(self.keys.split("\n")))  # normalized by the preflight check
@@ -104,8 +109,8 @@ class SetGuestPassword(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if not self.password.isprintable() or len(self.password) > 128:
-            detail = "the password must have at most 128 characters, and no line break"
-            raise Invalid("body-invalid", detail, errors=(FieldError("/password", detail),))
+            detail = phrase("the password must have at most 128 characters, and no line break")
+            raise Invalid("body-invalid", detail, errors=(field_error("/password", detail),))
 
     def apply(self, tx: Tx) -> OperationStarted:
         task = SetPasswordTask(user=self.user, password=self.password)

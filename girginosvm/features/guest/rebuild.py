@@ -9,6 +9,7 @@ from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.guest.cloud_init import find_draft
 from girginosvm.features.hardware.disks import get_changeable_vm
 from girginosvm.features.image import service as images
@@ -76,9 +77,11 @@ class RebuildVm(Command, frozen=True, kw_only=True):
     confirm: Annotated[bool, field("Confirms that the system in the VM is replaced.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm, "be rebuilt")
+        row = get_changeable_vm(tx, self.vm, phrase("be rebuilt"))
         if not self.confirm:
-            raise SafetyCheckFailed("confirm-missing", f"this replaces the system of VM {row.name}", hint="--confirm")
+            raise SafetyCheckFailed(
+                "confirm-missing", phrase("this replaces the system of VM {name}", name=row.name), hint="--confirm"
+            )
         image = images.get_disk_image(tx, self.image or row.image)
         old = disks_of(tx, self.vm)[0]
         size_bytes, firmware = max(old.size_bytes, images.min_disk_gb(image) * GIB), image.firmware

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, SafetyCheckFailed
+from girginosvm.core.errors import Conflict, Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.failover import take_over
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.migration.start import choose_node, start_disk_copy
@@ -51,7 +52,9 @@ class PrepareVm(Command, frozen=True, kw_only=True):
     failover_only: FailoverOnly = False
 
     def apply(self, tx: Tx) -> OperationStarted:
-        raise Conflict("not-looked-up", "the secret of the connection was not created before the command was proposed")
+        raise Conflict(
+            "not-looked-up", phrase("the secret of the connection was not created before the command was proposed")
+        )
 
 
 @action(
@@ -78,11 +81,20 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             return self._add_copy(tx, row)
         replicas.require_no_replicas(tx, row)
         if get_options(tx, self.vm).tpm:
-            detail = f"cannot replicate VM {row.name}: after a failover it would lack the keys in its TPM"
+            detail = phrase(
+                "cannot replicate VM {name}: after a failover it would lack the keys in its TPM", name=row.name
+            )
             raise Conflict("tpm-not-replicated", detail)
         if self.target == row.node:
             name = nodes.node_name(tx, row.node)
-            raise Conflict("same-node", f"VM {row.name} is on node {name}; the second copy needs another node")
+            raise Conflict(
+                "same-node",
+                phrase(
+                    "VM {name} is on node {other_name}; the second copy needs another node",
+                    name=row.name,
+                    other_name=name,
+                ),
+            )
         second = self._choose_standby(tx, row)
         disks = disks_of(tx, self.vm)
         creation.insert_set(tx, row, second, secret=self.secret)
@@ -105,8 +117,11 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         except Conflict as conflict:
             if conflict.code != "cpu-incompatible" or self.failover_only:
                 raise
-            hint = f"{conflict.hint}; or add --failover-only, if the VM need not migrate while it runs"
-            raise Conflict("cpu-incompatible", conflict.detail, hint=hint) from conflict
+            hint = phrase(
+                "{hint_message}; or add --failover-only, if the VM need not migrate while it runs",
+                hint_message=conflict.hint_message or conflict.hint,
+            )
+            raise Conflict("cpu-incompatible", conflict.cause, hint=hint) from conflict
 
     def _add_copy(self, tx: Tx, row: Vm) -> OperationStarted:
         """Replace a copy whose node was removed from the cluster. The VM's node sends all data to the new copy."""
@@ -146,7 +161,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
         if not replicas.uses_replicas(tx, self.vm):
-            raise NotFound("not-replicated", f"the disks of VM {row.name} are not replicated")
+            raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
         pool = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))[0]["pool"]
         return start_disk_copy(tx, row, kind="vm.unreplicate", pool=pool)
 
@@ -177,23 +192,35 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         if not replicas.uses_replicas(tx, self.vm):
-            raise NotFound("not-replicated", f"the disks of VM {row.name} are not replicated")
+            raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
         old = nodes.unreachable_name(tx, row.node)
         if not old:
             raise SafetyCheckFailed(
                 "node-answers",
-                f"VM {row.name} stays on node {nodes.node_name(tx, row.node)}, which is online",
-                hint="if its host has just failed, wait until girginosvm node list shows it as unreachable; to move "
-                f"the VM while it runs: girginosvm vm migrate {row.name}",
+                phrase(
+                    "VM {name} stays on node {node}, which is online", name=row.name, node=nodes.node_name(tx, row.node)
+                ),
+                hint=phrase(
+                    "if its host has just failed, wait until girginosvm node list shows it as unreachable; "
+                    "to move the VM while it runs: girginosvm vm migrate {name}",
+                    name=row.name,
+                ),
             )
         other = next((node for node in replicas.replica_nodes(tx, self.vm) if node != row.node), "")
         state = _state_of_copy(tx, self.vm, other)
         if not other or (not self.force and state not in ("up-to-date", "consistent")):
-            where = nodes.node_name(tx, other) if other else "another node"
+            where = nodes.node_name(tx, other) if other else phrase("another node")
             raise SafetyCheckFailed(
                 "replica-outdated",
-                f"cannot start VM {row.name} on {where}: the state of the copy there is {state}",
-                hint=f"repair {old} if possible; --force uses this copy as it is, without the VM's later writes",
+                phrase(
+                    "cannot start VM {name} on {where}: the state of the copy there is {state}",
+                    name=row.name,
+                    where=where,
+                    state=state,
+                ),
+                hint=phrase(
+                    "repair {old} if possible; --force uses this copy as it is, without the VM's later writes", old=old
+                ),
             )
         result = take_over(tx, row, other, kind="vm.promote", force=self.force)
         names = {"name": row.name, "node": nodes.node_name(tx, other), "old": old}
@@ -255,18 +282,27 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
 
     def _check_discard(self, tx: Tx) -> None:
         if not self.vm:
-            detail = "name the VM whose copy is to be overwritten"
-            raise Invalid("vm-required", detail, errors=(FieldError("/vm", detail),))
+            detail = phrase("name the VM whose copy is to be overwritten")
+            raise Invalid("vm-required", detail, errors=(field_error("/vm", detail),))
         row = get_vm(tx, self.vm)
         name = nodes.node_name(tx, self.discard)
         if self.discard not in replicas.replica_nodes(tx, self.vm):
-            raise NotFound("not-replicated", f"node {name} has no copy of the disks of VM {row.name}")
+            raise NotFound(
+                "not-replicated", phrase("node {name} has no copy of the disks of VM {vm}", name=name, vm=row.name)
+            )
         if self.discard == row.node:
             raise SafetyCheckFailed(
                 "replica-in-use",
-                f"VM {row.name} uses the copy on {name}, so it can't be overwritten",
-                hint=f"if you need the other copy, switch host {name} off, then run: "
-                f"girginosvm drbd promote {row.name}",
+                phrase(
+                    "VM {name} uses the copy on {other_name}, so it can't be overwritten",
+                    name=row.name,
+                    other_name=name,
+                ),
+                hint=phrase(
+                    "if you need the other copy, switch host {name} off, then run: girginosvm drbd promote {vm}",
+                    name=name,
+                    vm=row.name,
+                ),
             )
         text = event_text("vm.copy-discarded", name=row.name, node=name)
         tx.event("vm.copy-discarded", "vm", self.vm, text)

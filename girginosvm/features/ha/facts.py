@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.errors import NotFound
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.records import WatchedVm
 from girginosvm.features.migration.start import address_conflict
@@ -44,7 +45,7 @@ def load_vm(db: Reader | Tx, vm: str) -> WatchedVm:
     """Return a VM with the state of its nodes. Raises NotFound."""
     row = db.load_one(WatchedVm, VMS_SQL + " WHERE vm.id = ?", (vm,))
     if row is None:
-        raise NotFound("vm-missing", f"there is no VM {vm}")
+        raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=vm))
     return row
 
 

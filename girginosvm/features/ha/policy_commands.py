@@ -10,6 +10,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import NotFound, SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.facts import load_vm
 from girginosvm.features.ha.policy import change_policy, change_vm, load_node_policy
 from girginosvm.features.ha.responses import VmFailoverSettings
@@ -36,8 +37,11 @@ class ArmHa(Command, frozen=True, kw_only=True):
         if count < 3:
             raise SafetyCheckFailed(
                 "ha-few-nodes",
-                f"cannot switch automatic failover on: it needs three nodes, and the cluster has {max(count, 1)}",
-                hint="add nodes; the third one can be a witness without VMs: girginosvm explain ha-few-nodes",
+                phrase(
+                    "cannot switch automatic failover on: it needs three nodes, and the cluster has {count}",
+                    count=max(count, 1),
+                ),
+                hint=phrase("add nodes; the third one can be a witness without VMs: girginosvm explain ha-few-nodes"),
             )
         return change_policy(tx, armed=True)
 
@@ -84,8 +88,10 @@ class ReportHaSettings(Command, frozen=True, kw_only=True):
 def _change_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings:
     row = load_vm(tx, vm)
     if not row.replicated:
-        detail = f"the disks of VM {row.name} are not replicated"
-        raise NotFound("not-replicated", detail, hint=f"replicate them first: girginosvm ha prepare {row.name}")
+        detail = phrase("the disks of VM {name} are not replicated", name=row.name)
+        raise NotFound(
+            "not-replicated", detail, hint=phrase("replicate them first: girginosvm ha prepare {name}", name=row.name)
+        )
     change_vm(tx, vm, **columns)
     row = load_vm(tx, vm)
     tx.event(kind, "vm", vm, event_text(kind, name=row.name, priority=row.priority))

@@ -9,10 +9,11 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
-from girginosvm.core.errors import FieldError, Invalid, NotFound
+from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha import responses
 from girginosvm.features.ha.decision import FailoverFacts, decide, obstacles
 from girginosvm.features.ha.facts import (
@@ -114,7 +115,7 @@ def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int
 
 def _load_vm(reader: Reader, vm: str) -> WatchedVm:
     if reader.level < 2:
-        raise NotFound("not-replicated", "no VM has replicated disks before all nodes are upgraded")
+        raise NotFound("not-replicated", phrase("no VM has replicated disks before all nodes are upgraded"))
     return load_vm(reader, vm)
 
 
@@ -260,7 +261,7 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
         try:
             window_s = parse_duration_s(self.window)
         except ValueError as error:
-            raise Invalid("query-invalid", str(error), errors=(FieldError("/window", str(error)),)) from error
+            raise Invalid("query-invalid", str(error), errors=(field_error("/window", str(error)),)) from error
         if reader.level < 2:
             return responses.HaSummary(window_s=window_s, **msgspec.structs.asdict(Policy()))
         switch = reader.all("SELECT * FROM ha_policy WHERE id = 1")[0]

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.hardware.plan_change import rebook
 from girginosvm.features.image import service as images
 from girginosvm.features.pinning.service import find_pinning
@@ -123,7 +124,9 @@ class ChangeVm(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if not self.changes():
-            raise Invalid("body-invalid", "nothing to change", hint="girginosvm vm set --help lists the settings")
+            raise Invalid(
+                "body-invalid", phrase("nothing to change"), hint=phrase("girginosvm vm set --help lists the settings")
+            )
 
     def apply(self, tx: Tx) -> VmChanged:
         is_label = _LABELS.issuperset(self.changes())
@@ -165,8 +168,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             plan.require_size(vcpu=self.vcpu, memory_mb=self.memory_mb)
             vcpu, memory_bytes = plan.vcpu, plan.memory_mb * MIB
         elif options.plan and (vcpu, memory_bytes) != (row.vcpu, row.memory_bytes):
-            detail = f"VM {row.name} has the size of its plan {options.plan}"
-            raise Invalid("body-invalid", detail, hint='choose another plan with --plan NAME, or add --plan ""')
+            detail = phrase("VM {name} has the size of its plan {plan}", name=row.name, plan=options.plan)
+            raise Invalid("body-invalid", detail, hint=phrase('choose another plan with --plan NAME, or add --plan ""'))
         firmware = self.firmware or row.firmware
         require_uefi(firmware, options)
         require_cpus(tx, row, vcpu)
@@ -184,9 +187,11 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         changes_cores = self.plan is not None and bool(demand or find_pinning(tx, self.vm, row.node))
         changes_firmware = (options.secure_boot, options.tpm) != (before.secure_boot, before.tpm)
         if (changes_cores or changes_firmware) and (tasks.has_guest(tx, self.vm) or tasks.kept_power(tx, row) == "on"):
-            what = "dedicated cores" if changes_cores else "Secure Boot and the TPM"
-            detail = f"cannot change {what} of VM {row.name}: it is not off"
-            raise Conflict("vm-running", detail, hint=f"shut it down first: girginosvm vm stop {row.name}")
+            what = phrase("dedicated cores") if changes_cores else phrase("Secure Boot and the TPM")
+            detail = phrase("cannot change {what} of VM {name}: it is not off", what=what, name=row.name)
+            raise Conflict(
+                "vm-running", detail, hint=phrase("shut it down first: girginosvm vm stop {name}", name=row.name)
+            )
         if changes_cores:
             rebook(tx, row, demand, memory_bytes)
         else:
@@ -223,10 +228,14 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         iso = options.iso if self.iso is None else self.iso
         if self.iso:
             images.require_iso(tx, self.iso)
-            replicas.require_local_disks(tx, row, "have an ISO image")
+            replicas.require_local_disks(tx, row, phrase("have an ISO image"))
             images.request_copy(tx, self.iso, row.node)
         if self.boot == "iso" and not iso:
-            raise Conflict("iso-missing", f"VM {row.name} has no ISO image to boot from", hint="add --iso IMAGE")
+            raise Conflict(
+                "iso-missing",
+                phrase("VM {name} has no ISO image to boot from", name=row.name),
+                hint=phrase("add --iso IMAGE"),
+            )
         limits = {name: value for name in _LIMITS if (value := getattr(self, name)) is not None}
         return msgspec.structs.replace(
             options,
@@ -244,6 +253,6 @@ def _live_part(options: VmOptions) -> dict[str, Any]:
 
 def _require_firmware_on_all_nodes(tx: Tx, row: Vm, options: VmOptions) -> None:
     if options.tpm:
-        replicas.require_local_disks(tx, row, "have a TPM")
+        replicas.require_local_disks(tx, row, phrase("have a TPM"))
     for node in (row.node, *replicas.replica_nodes(tx, row.id)):
         require_firmware(tx, node, options)

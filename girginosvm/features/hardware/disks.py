@@ -6,11 +6,12 @@ The space of a disk is booked with the request, and released if the work on the 
 from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.pool_paths import default_format, lvm_names
 from girginosvm.core.parsing.units import GIB, format_size
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots
@@ -24,9 +25,10 @@ from girginosvm.state.tx import Tx
 MAX_DISKS: Final = 16
 Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", unit="GiB")]
 Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
+_OTHER_DISKS: Final = phrase("get other disks")
 
 
-def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Vm:
+def get_changeable_vm(tx: Tx, vm: str, what: Message = _OTHER_DISKS) -> Vm:
     """Return a VM whose disks can be changed. Otherwise ``what`` completes "the VM cannot ..." in the error."""
     row = tasks.get_own_vm(tx, vm)
     replicas.require_local_disks(tx, row, what)
@@ -37,8 +39,10 @@ def get_changeable_vm(tx: Tx, vm: str, what: str = "get other disks") -> Vm:
 def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
     disk = tx.load_one(Disk, "SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row.id, number))
     if disk is None:
-        hint = f"girginosvm vm show {row.name} lists its disks"
-        raise NotFound("disk-missing", f"VM {row.name} has no disk {number}", hint=hint)
+        hint = phrase("girginosvm vm show {name} lists its disks", name=row.name)
+        raise NotFound(
+            "disk-missing", phrase("VM {name} has no disk {number}", name=row.name, number=number), hint=hint
+        )
     return disk
 
 
@@ -82,7 +86,10 @@ class AddDisk(Command, frozen=True, kw_only=True):
         disks = disks_of(tx, self.vm)
         number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks})
         if number == MAX_DISKS:
-            raise Conflict("too-many-devices", f"VM {row.name} has {MAX_DISKS} disks, which is the limit")
+            raise Conflict(
+                "too-many-devices",
+                phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
+            )
         pool = storage.get_pool(tx, self.pool or disks[0].pool)
         require_space(tx, row.node, pool.id, self.size_gb * GIB)
         disk_format = default_format(pool.path)
@@ -141,11 +148,13 @@ class GrowDisk(Command, frozen=True, kw_only=True):
         row = get_changeable_vm(tx, self.vm)
         disk, size_bytes = _get_disk(tx, row, self.number), self.size_gb * GIB
         if size_bytes < disk.size_bytes:
-            detail = f"the disk has {format_size(disk.size_bytes)} and cannot be made smaller"
-            raise Invalid("disk-too-small", detail, errors=(FieldError("/size_gb", detail),))
+            detail = phrase(
+                "the disk has {size_bytes} and cannot be made smaller", size_bytes=format_size(disk.size_bytes)
+            )
+            raise Invalid("disk-too-small", detail, errors=(field_error("/size_gb", detail),))
         if lvm_names(disk.path)[0]:
-            hint = f"add another disk: girginosvm vm disk add {row.name} --size SIZE"
-            raise Conflict("disk-unsupported", "a disk on LVM cannot be enlarged", hint=hint)
+            hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
+            raise Conflict("disk-unsupported", phrase("a disk on LVM cannot be enlarged"), hint=hint)
         require_space(tx, row.node, disk.pool, size_bytes - disk.size_bytes)
         rows.resize_disk(tx, self.vm, self.number, size_bytes)
         return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk.size_bytes))
@@ -188,6 +197,6 @@ class DetachDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_changeable_vm(tx, self.vm)
         if _get_disk(tx, row, self.number).n == 0:
-            hint = f"to replace it: girginosvm vm rebuild {row.name}"
-            raise Conflict("disk-unsupported", "the first disk of a VM cannot be removed", hint=hint)
+            hint = phrase("to replace it: girginosvm vm rebuild {name}", name=row.name)
+            raise Conflict("disk-unsupported", phrase("the first disk of a VM cannot be removed"), hint=hint)
         return tasks.start_task(tx, row, DetachDiskTask(number=self.number, purge=self.purge))

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.hung_domains import find_settled
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
@@ -67,7 +68,9 @@ async def _attach_interface(work: TaskContext, task: AttachInterfaceTask) -> Non
     try:
         await asyncio.wait_for(wait_until(is_ready), _NETWORK_TIMEOUT_S)
     except TimeoutError as error:
-        detail = f"bridge {nic.bridge} or the filter of the interface is not ready; girginosvm doctor says why"
+        detail = phrase(
+            "bridge {bridge} or the filter of the interface is not ready; girginosvm doctor says why", bridge=nic.bridge
+        )
         raise HostError("bridge-failed", detail) from error
     await _update(work, work.vm)
 

@@ -6,6 +6,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import get_network
@@ -65,12 +66,19 @@ class AddInterface(Command, frozen=True, kw_only=True):
         used = {nic.n for nic in nics_of(tx, self.vm)}
         number = min(set(range(MAX_INTERFACES + 1)) - used)
         if number == MAX_INTERFACES:
-            raise Conflict("too-many-devices", f"VM {row.name} has {MAX_INTERFACES} interfaces, which is the limit")
+            raise Conflict(
+                "too-many-devices",
+                phrase(
+                    "VM {name} has {max_interfaces} interfaces, which is the limit",
+                    name=row.name,
+                    max_interfaces=MAX_INTERFACES,
+                ),
+            )
         unsuitable = networks.nodes_without(tx, [self.network])
         for node in (row.node, *replicas.replica_nodes(tx, self.vm)):
             if node in unsuitable:
                 name = get_network(tx, self.network).name
-                detail = f"node {nodes.node_name(tx, node)} does not have network {name}"
+                detail = phrase("node {node} does not have network {name}", node=nodes.node_name(tx, node), name=name)
                 raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
         firewalls.require_chosen_policy(tx, row, self.network)
         addresses = {"address": self.address, "address6": self.address6}
@@ -115,6 +123,10 @@ class RemoveInterface(Command, frozen=True, kw_only=True):
         row = tasks.get_own_vm(tx, self.vm)
         nic = tx.one("SELECT mac FROM vm_nic WHERE vm = ? AND n = ?", (self.vm, self.number))
         if nic is None:
-            hint = f"girginosvm vm show {row.name} lists its interfaces"
-            raise NotFound("interface-missing", f"VM {row.name} has no interface {self.number}", hint=hint)
+            hint = phrase("girginosvm vm show {name} lists its interfaces", name=row.name)
+            raise NotFound(
+                "interface-missing",
+                phrase("VM {name} has no interface {number}", name=row.name, number=self.number),
+                hint=hint,
+            )
         return tasks.start_task(tx, row, DetachInterfaceTask(mac=nic["mac"]))

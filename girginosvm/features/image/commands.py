@@ -43,7 +43,9 @@ class PullImage(Command, frozen=True, kw_only=True):
     ] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        raise Conflict("not-looked-up", "the image was not looked up in the catalogue before the command was proposed")
+        raise Conflict(
+            "not-looked-up", phrase("the image was not looked up in the catalogue before the command was proposed")
+        )
 
 
 @action(
@@ -89,7 +91,10 @@ class RecordImage(Command, frozen=True, kw_only=True):
         if existing is not None and (existing.id, existing.sha256, self.state) == (self.id, self.sha256, "ready"):
             return self._reattach_copy(tx)
         if existing is not None and existing.state != "failed":
-            raise Conflict("image-exists", f"an image named {self.name} already exists (state: {existing.state})")
+            raise Conflict(
+                "image-exists",
+                phrase("an image named {name} already exists (state: {state})", name=self.name, state=existing.state),
+            )
         image = self.id
         if existing is not None:
             tx.execute("DELETE FROM image WHERE id = ?", (existing.id,))

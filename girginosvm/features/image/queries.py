@@ -6,6 +6,7 @@ from girginosvm.core.action import AgentRequest, ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import records
 from girginosvm.features.image.responses import Image, ImageCopy, Images, MirrorImages
 from girginosvm.features.operation.responses import ErrorInfo
@@ -99,7 +100,7 @@ class ShowImage(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Image:
         row = reader.load_one(_ListedImage, f"{_SQL} WHERE image.id = ?", (self.image,))
         if row is None:
-            raise NotFound("image-missing", f"there is no image {self.image}")
+            raise NotFound("image-missing", phrase("there is no image {image}", image=self.image))
         return to_response(row, copies_of(reader, self.image)[self.image])
 
 

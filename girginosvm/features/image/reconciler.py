@@ -9,6 +9,7 @@ from typing import Final
 
 from girginosvm.core.errors import Invalid, Problem, Unavailable
 from girginosvm.core.host.host_types import ImageFacts
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service
 from girginosvm.features.image.commands import ReportImage
@@ -130,7 +131,9 @@ class ImageReconciler:
             sql = "SELECT node FROM image_copy WHERE image = ? AND node <> ? AND state = 'ready' ORDER BY node"
             return reader.column(sql, (image.id, self._context.node))
 
-        problem: Problem = Unavailable("image-nowhere", f"no other node has image {image.name}", retry_after_s=60)
+        problem: Problem = Unavailable(
+            "image-nowhere", phrase("no other node has image {image}", image=image.name), retry_after_s=60
+        )
         for node in await self._context.read(nodes_with_copy):
             try:
                 return await self._from_node(image, node)
@@ -143,7 +146,10 @@ class ImageReconciler:
     async def _from_node(self, image: Image, node: str) -> ImageFacts:
         def on_progress(received: int) -> None:
             if received > image.size_bytes:
-                raise Invalid("image-checksum", f"received more than the expected {image.size_bytes:,} bytes")
+                raise Invalid(
+                    "image-checksum",
+                    phrase("received more than the expected {size_bytes} bytes", size_bytes=f"{image.size_bytes:,}"),
+                )
             self._set_progress(image, received, image.size_bytes)
 
         async def fetch(target: Path, offset: int) -> None:

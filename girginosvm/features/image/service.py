@@ -4,6 +4,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, NotFound, Unavailable
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image.records import Image, find_image, images_on
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -17,7 +18,7 @@ def get_image(db: Database, image: str) -> Image:
     """Return an image in any state. Raises NotFound ``image-missing``."""
     row = find_image(db, image)
     if row is None:
-        raise NotFound("image-missing", f"there is no image {image}")
+        raise NotFound("image-missing", phrase("there is no image {image}", image=image))
     return row
 
 
@@ -25,20 +26,22 @@ def get_ready_image(db: Database, image: str) -> Image:
     """Return an image that VMs can use. Raises a problem if it is missing, being downloaded, failed or lost."""
     row = get_image(db, image)
     if row.state == "pulling":
-        raise Unavailable("image-pulling", f"image {row.name} is still being downloaded", retry_after_s=5)
+        raise Unavailable(
+            "image-pulling", phrase("image {name} is still being downloaded", name=row.name), retry_after_s=5
+        )
     if row.state != "ready":
         raise Conflict(
             "image-failed",
-            f"image {row.name} could not be downloaded: {row.problem}",
-            hint=f"try again: girginosvm image pull {row.name}",
+            phrase("image {name} could not be downloaded: {problem}", name=row.name, problem=row.problem),
+            hint=phrase("try again: girginosvm image pull {name}", name=row.name),
         )
     if row.source == UPLOADED and not db.one(
         "SELECT 1 FROM image_copy WHERE image = ? AND state = 'ready' LIMIT 1", (image,)
     ):
         raise Conflict(
             "image-lost",
-            f"no node has image {row.name}: it was uploaded to a node that has left the cluster",
-            hint=f"delete it (girginosvm image rm {row.name}), then upload it again",
+            phrase("no node has image {name}: it was uploaded to a node that has left the cluster", name=row.name),
+            hint=phrase("delete it (girginosvm image rm {name}), then upload it again", name=row.name),
         )
     return row
 
@@ -47,15 +50,20 @@ def require_iso(tx: Tx, image: str) -> None:
     """Raise a problem unless an image is a ready ISO image, which can be in the drive of a VM."""
     row = get_ready_image(tx, image)
     if not row.is_iso:
-        raise Conflict("iso-missing", f"image {row.name} is a disk image, not an ISO image")
+        raise Conflict("iso-missing", phrase("image {name} is a disk image, not an ISO image", name=row.name))
 
 
 def get_disk_image(tx: Tx, image: str) -> Image:
     """Return an image that a disk can be made from. Raises a problem if it is not ready, or an ISO image."""
     row = get_ready_image(tx, image)
     if row.is_iso:
-        hint = f"choose another one with --image, or boot from it: girginosvm vm set VM --iso {row.name} --boot iso"
-        raise Conflict("disk-unsupported", f"image {row.name} is an ISO image, not a disk image", hint=hint)
+        hint = phrase(
+            "choose another one with --image, or boot from it: girginosvm vm set VM --iso {name} --boot iso",
+            name=row.name,
+        )
+        raise Conflict(
+            "disk-unsupported", phrase("image {name} is an ISO image, not a disk image", name=row.name), hint=hint
+        )
     return row
 
 

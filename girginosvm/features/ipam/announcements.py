@@ -5,6 +5,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.service import OperationStarted, get_vm
@@ -41,9 +42,12 @@ class AnnounceVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         if row.power != "on":
-            raise Conflict("vm-off", f"cannot announce VM {row.name}: it is not running")
+            raise Conflict("vm-off", phrase("cannot announce VM {name}: it is not running", name=row.name))
         if tx.one("SELECT 1 FROM vm_nic WHERE vm = ? AND network <> ''", (self.vm,)) is None:
-            raise Conflict("address-unmanaged", f"cannot announce VM {row.name}: it is in no network of girginosvm")
+            raise Conflict(
+                "address-unmanaged",
+                phrase("cannot announce VM {name}: it is in no network of girginosvm", name=row.name),
+            )
         tx.execute("INSERT OR REPLACE INTO announcement VALUES (?, ?, 0)", (self.vm, tx.index))
         subject = operations.part_of(self.vm, "announcement")
         operation = operations.start(

@@ -6,9 +6,10 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, action
-from girginosvm.core.errors import FieldError, Invalid
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.host.networks import parse_address
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.service import holders_sql
 from girginosvm.features.timestamps import parse_time_ms, rfc3339
 from girginosvm.state.pagination import fetch_page
@@ -87,8 +88,8 @@ class ListLeaseHistory(ListQuery, frozen=True, kw_only=True):
         try:
             address = parse_address(self.address.removesuffix("/64"))
         except ValueError as error:
-            detail = f"{self.address!r} is not an IP address"
-            raise Invalid("query-invalid", detail, errors=(FieldError("/address", detail),)) from error
+            detail = phrase("{address} is not an IP address", address=repr(self.address))
+            raise Invalid("query-invalid", detail, errors=(field_error("/address", detail),)) from error
         is_ipv6 = isinstance(address, ipaddress.IPv6Address)
         return str(address), str(ipaddress.ip_network((address, 64), strict=False)) if is_ipv6 else ""
 
@@ -96,5 +97,5 @@ class ListLeaseHistory(ListQuery, frozen=True, kw_only=True):
         try:
             return parse_time_ms(self.at)
         except ValueError as error:
-            detail = f"{self.at!r} is not a time such as 2026-05-18T14:30 or 2026-05-18T17:30+03:00"
-            raise Invalid("query-invalid", detail, errors=(FieldError("/at", detail),)) from error
+            detail = phrase("{at} is not a time such as 2026-05-18T14:30 or 2026-05-18T17:30+03:00", at=repr(self.at))
+            raise Invalid("query-invalid", detail, errors=(field_error("/at", detail),)) from error

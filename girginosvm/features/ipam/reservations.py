@@ -6,10 +6,11 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Command, ListQuery, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.host.networks import parse_address
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import reservations
 from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.ipv6 import lease_text
@@ -112,10 +113,15 @@ class ReserveAddress(Command, frozen=True, kw_only=True):
         network = get_network(tx, self.network)
         text = find_text(network, self.address)
         if not text:
-            detail = f"{self.address!r} is not an address of network {network.name}"
-            raise Invalid("address-outside", detail, errors=(FieldError("/address", detail),))
+            detail = phrase(
+                "{address} is not an address of network {network}", address=repr(self.address), network=network.name
+            )
+            raise Invalid("address-outside", detail, errors=(field_error("/address", detail),))
         for nic in interfaces(tx, "network.id = ? AND ? IN (address, address6)", self.network, text):
-            raise Conflict("address-taken", f"{text} is already assigned to VM {get_vm(tx, nic.vm).name}")
+            raise Conflict(
+                "address-taken",
+                phrase("{value} is already assigned to VM {vm}", value=text, vm=get_vm(tx, nic.vm).name),
+            )
         reserve(tx, network, text, note=self.note)
         return {"address": text, "state": "reserved"}
 
@@ -140,6 +146,9 @@ class ReleaseAddress(Command, frozen=True, kw_only=True):
         network = get_network(tx, self.network)
         text = find_text(network, self.address)
         if not reservations.release(tx, network.id, text):
-            raise NotFound("reservation-missing", f"{self.address} is not reserved in network {network.name}")
+            raise NotFound(
+                "reservation-missing",
+                phrase("{address} is not reserved in network {network}", address=self.address, network=network.name),
+            )
         record_event(tx, "network.released", network, text)
         return {"address": text, "state": "free"}

@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ipam.differences import Difference, SeenAddress, find_differences
 from girginosvm.features.ipam.reservations import record_event, reserve
 from girginosvm.features.network import reservations
@@ -65,7 +66,7 @@ class SyncAddresses(Command, frozen=True, kw_only=True):
     dry_run: DryRun = False
 
     def apply(self, tx: Tx) -> Comparison:
-        raise Invalid("not-looked-up", "the node that receives this request has to ask the hosts first")
+        raise Invalid("not-looked-up", phrase("the node that receives this request has to ask the hosts first"))
 
 
 @action(

@@ -8,6 +8,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden
 from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center import service as centers
 from girginosvm.features.join.conflicts import find_conflicts
 from girginosvm.features.membership import responses
@@ -48,7 +49,12 @@ class AdmitMember(Command, frozen=True, kw_only=True):
             return {"member": self.member}
         if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (self.member,)):
             raise Forbidden(
-                "member-gone", f"member ID {self.member} was removed; {self.name} must join under a new one"
+                "member-gone",
+                phrase(
+                    "member ID {member} was removed; {name} must join under a new one",
+                    member=self.member,
+                    name=self.name,
+                ),
             )
         conflicts = find_conflicts(tx, self.name, self.address, self.brought, release=self.release, level=self.level)
         if conflicts:

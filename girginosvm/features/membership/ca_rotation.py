@@ -12,6 +12,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound, PreconditionFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership import service
 from girginosvm.features.membership.commands import MemberId
 from girginosvm.features.membership.records import (
@@ -40,7 +41,7 @@ class StoreCa(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> Answer:
         if tx.one("SELECT 1 FROM ca LIMIT 1"):
-            raise Conflict("authority-kept", "the cluster already has a CA")
+            raise Conflict("authority-kept", phrase("the cluster already has a CA"))
         tx.insert(
             "ca",
             generation=1,
@@ -72,7 +73,7 @@ class ReportCaTrust(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Answer:
         nodes.require_own_node(tx, self.member)
         if not tx.one("SELECT 1 FROM member WHERE id = ?", (self.member,)):
-            raise NotFound("member-missing", f"node {self.member} is not a member of the cluster")
+            raise NotFound("member-missing", phrase("node {member} is not a member of the cluster", member=self.member))
         tx.execute(
             "INSERT INTO member_trust VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET "
             "trusts = max(trusts, excluded.trusts), shows = max(shows, excluded.shows)",
@@ -100,7 +101,7 @@ class OfferCa(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Answer:
         newest = newest_ca(tx)
         if newest is None or not service.needs_ca_rotation(tx):
-            raise PreconditionFailed("authority-passed", "no node was removed since the last CA rotation")
+            raise PreconditionFailed("authority-passed", phrase("no node was removed since the last CA rotation"))
         generation = newest.generation + 1
         tx.insert(
             "ca",
@@ -136,9 +137,14 @@ class AdvanceCaRotation(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> Answer:
         newest = newest_ca(tx)
         if newest is None or newest.generation != self.generation:
-            raise PreconditionFailed("authority-passed", f"CA {self.generation} is not the newest CA")
+            raise PreconditionFailed(
+                "authority-passed", phrase("CA {generation} is not the newest CA", generation=self.generation)
+            )
         if (newest.phase == "offered") != (self.phase == "used"):
-            raise PreconditionFailed("authority-passed", f"CA {self.generation} is already in phase {newest.phase}")
+            raise PreconditionFailed(
+                "authority-passed",
+                phrase("CA {generation} is already in phase {phase}", generation=self.generation, phase=newest.phase),
+            )
         waiting = tx.column(
             "SELECT name FROM member LEFT JOIN member_trust t ON t.member = member.id "
             "WHERE ifnull(iif(?, t.trusts, t.shows), 0) < ? ORDER BY member.id",
@@ -146,7 +152,7 @@ class AdvanceCaRotation(Command, frozen=True, kw_only=True):
         )
         if waiting:
             names = ", ".join(waiting[:_MAX_LISTED_NAMES])
-            raise Conflict("authority-awaited", f"the CA rotation waits for {names}")
+            raise Conflict("authority-awaited", phrase("the CA rotation waits for {names}", names=names))
         if self.phase == "used":
             tx.execute("UPDATE ca SET phase = 'old' WHERE generation < ?", (self.generation,))
             tx.execute("UPDATE ca SET phase = 'used' WHERE generation = ?", (self.generation,))

@@ -11,6 +11,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import Name, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership import leader_preference, service
 from girginosvm.features.membership.records import (
     MemberRow,
@@ -64,7 +65,7 @@ class ReportMember(Command, frozen=True, kw_only=True):
         service.check_addresses(self.address, self.api)
         nodes.reject_stale_report(tx, self.member, "member", self.sequence)
         if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (self.member,)):
-            raise Forbidden("member-gone", f"node {self.name} was removed from this cluster")
+            raise Forbidden("member-gone", phrase("node {name} was removed from this cluster", name=self.name))
         row = tx.load_one(_StoredMember, "SELECT * FROM member WHERE id = ?", (self.member,))
         other = tx.value(
             "SELECT name FROM member WHERE id <> ? AND (name = ? OR address = ?) ORDER BY id",
@@ -73,7 +74,12 @@ class ReportMember(Command, frozen=True, kw_only=True):
         if other is not None:
             raise Conflict(
                 "member-same",
-                f"node {other} of the cluster already has the name {self.name} or the address {self.address}",
+                phrase(
+                    "node {other} of the cluster already has the name {name} or the address {address}",
+                    other=other,
+                    name=self.name,
+                    address=self.address,
+                ),
             )
         tx.execute("DELETE FROM member WHERE id = ?", (self.member,))
         tx.insert(
@@ -119,8 +125,8 @@ class DrainMember(Command, frozen=True, kw_only=True):
         if not tx.one("SELECT 1 FROM member WHERE id <> ? AND drained = 0 AND state = 'member' LIMIT 1", (self.node,)):
             raise SafetyCheckFailed(
                 "last-member",
-                f"cannot drain node {row.name}: no other node is left that could take over its vote",
-                hint="girginosvm membership undrain NODE, for a drained node that keeps running",
+                phrase("cannot drain node {name}: no other node is left that could take over its vote", name=row.name),
+                hint=phrase("girginosvm membership undrain NODE, for a drained node that keeps running"),
             )
         if not row.drained:
             tx.execute("UPDATE member SET drained = 1 WHERE id = ?", (self.node,))
@@ -187,5 +193,5 @@ class SetLeaderPreference(Command, frozen=True, kw_only=True):
 def _select_member(tx: Tx, member: str) -> MemberRow:
     row = find_member(tx, member)
     if row is None:
-        raise NotFound("member-missing", f"node {member} is not a member of the cluster")
+        raise NotFound("member-missing", phrase("node {member} is not a member of the cluster", member=member))
     return row

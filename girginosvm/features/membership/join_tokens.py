@@ -8,6 +8,7 @@ from girginosvm.core.action import AgentRequest, Command, ListQuery, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership.records import (
     MemberRow,
     StoredJoinToken,
@@ -154,7 +155,7 @@ class RevokeJoinToken(Command, frozen=True, kw_only=True):
             (ID_DIGITS, self.token),
         )
         if row is None:
-            raise NotFound("join-token-missing", f"join token {self.token} does not exist")
+            raise NotFound("join-token-missing", phrase("join token {token} does not exist", token=self.token))
         if row.revoked_at_ms is None:
             tx.execute("UPDATE join_token SET revoked_at_ms = ? WHERE token_hash = ?", (tx.log_time_ms, row.token_hash))
             text = event_text("membership.token-revoked", token=self.token, by=row.created_by)

@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import InUse, NotFound, Problem, SafetyCheckFailed
 from girginosvm.core.holdings import Holding
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership.cluster_view import ClusterView, has_majority
 from girginosvm.features.membership.records import find_former_member, find_member
@@ -46,7 +47,7 @@ def removed_name(db: Reader | Tx, member: str) -> tuple[str, bool]:
         return present.name, False
     former = find_former_member(db, member)
     if former is None or find_node(db, member) is None:
-        raise NotFound("member-missing", f"node {member} is not a member of the cluster")
+        raise NotFound("member-missing", phrase("node {member} is not a member of the cluster", member=member))
     return former.name, True
 
 
@@ -58,16 +59,18 @@ def check_removable(db: Reader | Tx, holdings: Iterable[Holding], member: str, *
     """
     name, is_former = removed_name(db, member)
     if not is_former and not db.one("SELECT 1 FROM member WHERE id <> ? LIMIT 1", (member,)):
-        raise SafetyCheckFailed("last-member", f"cannot remove node {name}: it is the only node of the cluster")
+        raise SafetyCheckFailed(
+            "last-member", phrase("cannot remove node {name}: it is the only node of the cluster", name=name)
+        )
     if not lost and (obstacle := removals.find_obstacle(db, holdings, "node", member)):
         detail = phrase("cannot remove node {name}: {reason}", name=name, reason=obstacle.reason)
         raise InUse("node-has-machines", detail, hint=obstacle.hint)
     return name
 
 
-def format_vm_count(names: tuple[str, ...]) -> str:
+def format_vm_count(names: tuple[str, ...]) -> Message | str:
     """Return the number of VMs as a text: ``1 VM``, ``3 VMs``."""
-    return "1 VM" if len(names) == 1 else f"{len(names)} VMs"
+    return phrase("1 VM") if len(names) == 1 else phrase("{count} VMs", count=len(names))
 
 
 def format_names(names: tuple[str, ...]) -> str:

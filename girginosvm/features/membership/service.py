@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import Invalid, Unauthenticated, Unavailable
 from girginosvm.core.parsing.host_port import is_host_port, unreachable_reason
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership.records import (
     Ca,
     CaTrust,
@@ -114,7 +115,9 @@ def api_address_of(reader: Reader, member: str) -> str:
     """
     row = find_member(reader, member)
     if row is None or not row.api:
-        raise Unavailable("node-unreachable", f"node {member} has not reported its address yet", retry_after_s=2)
+        raise Unavailable(
+            "node-unreachable", phrase("node {member} has not reported its address yet", member=member), retry_after_s=2
+        )
     return row.api
 
 
@@ -225,8 +228,8 @@ def _get_unrevoked_token(db: Database, token_hash: str) -> StoredJoinToken:
 def _invalid_token_error() -> Unauthenticated:
     return Unauthenticated(
         "join-token",
-        "the join token is not valid: it is unknown, older than 10 minutes, used, or revoked",
-        hint="create a new one on a node of the cluster: girginosvm membership token create",
+        phrase("the join token is not valid: it is unknown, older than 10 minutes, used, or revoked"),
+        hint=phrase("create a new one on a node of the cluster: girginosvm membership token create"),
     )
 
 
@@ -255,7 +258,10 @@ def check_addresses(*addresses: str) -> None:
         if not is_host_port(address):
             raise Invalid(
                 "body-invalid",
-                f"{address!r} is not an IP address with port (examples: 192.0.2.1:1995, [2001:db8::1]:1995)",
+                phrase(
+                    "{address} is not an IP address with port (examples: 192.0.2.1:1995, [2001:db8::1]:1995)",
+                    address=repr(address),
+                ),
             )
 
 
@@ -266,7 +272,7 @@ def check_reachable(*addresses: str) -> None:
     """
     for address in addresses:
         if reason := unreachable_reason(address):
-            raise Invalid("body-invalid", reason, hint="on the node that joins, set address in girginosvm.toml")
+            raise Invalid("body-invalid", reason, hint=phrase("on the node that joins, set address in girginosvm.toml"))
 
 
 def use_token(tx: Tx, token_hash: str, member: str) -> None:

@@ -12,6 +12,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem, Unavailable
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.peers import ForwardedRequest
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files, requests
 from girginosvm.features.metrics.prometheus import format_metrics
@@ -38,7 +39,7 @@ async def _ask(context: NodeContext, node: str, path: str, actor: Actor, answer:
             return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=answer)
     except (TimeoutError, Unavailable) as error:
         name = await context.read(lambda reader: node_name(reader, node))
-        detail = f"cannot read the load: node {name}, which measures it, is unreachable"
+        detail = phrase("cannot read the load: node {name}, which measures it, is unreachable", name=name)
         raise Unavailable("node-unreachable", detail, hint="girginosvm node list", retry_after_s=5) from error
 
 

@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.system.child_process import own_command
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.hypervisor.migration.channel import ChannelSettings
 
@@ -56,7 +57,9 @@ class ChannelProcess:
                 line = await process.stdout.readline()
                 if not line:
                     detail = (await process.stderr.read()).decode(errors="replace").strip().rpartition("\n")[2]
-                    raise HostError("channel-failed", f"cannot open the connection for a migration: {detail}")
+                    raise HostError(
+                        "channel-failed", phrase("cannot open the connection for a migration: {detail}", detail=detail)
+                    )
         except BaseException:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()

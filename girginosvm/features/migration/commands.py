@@ -6,6 +6,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.start import start_disk_copy, start_migration
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.service import get_pool
@@ -66,10 +67,15 @@ class MigrateVm(Command, frozen=True, kw_only=True):
         require_not_migrating(tx, row)
         pool = get_pool(tx, self.pool).name
         if replicas.uses_replicas(tx, self.vm):
-            detail = f"cannot move the disks of VM {row.name}: they are replicated on two nodes"
-            raise Conflict("replica-exists", detail, hint=f"girginosvm ha unprepare {row.name} ends that")
+            detail = phrase("cannot move the disks of VM {name}: they are replicated on two nodes", name=row.name)
+            raise Conflict(
+                "replica-exists", detail, hint=phrase("girginosvm ha unprepare {name} ends that", name=row.name)
+            )
         if not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND pool <> ? LIMIT 1", (self.vm, self.pool)):
-            raise Conflict("same-pool", f"the disks of VM {row.name} are already in storage pool {pool}")
+            raise Conflict(
+                "same-pool",
+                phrase("the disks of VM {name} are already in storage pool {pool}", name=row.name, pool=pool),
+            )
         text = event_text("vm.disks-move-asked", name=row.name, pool=pool)
         tx.event("vm.disks-move-asked", "vm", self.vm, text)
         return start_disk_copy(
@@ -100,6 +106,6 @@ class CancelMigration(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_vm(tx, self.vm)
         if not tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ?", (self.vm,)):
-            raise NotFound("migration-missing", f"VM {row.name} is not moving to another node")
+            raise NotFound("migration-missing", phrase("VM {name} is not moving to another node", name=row.name))
         tx.event("vm.migration-cancelled", "vm", self.vm, event_text("vm.migration-cancelled", name=row.name))
         return {"vm": self.vm}

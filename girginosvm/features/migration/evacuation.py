@@ -8,6 +8,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.start import has_target, start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.records import cordons_of
@@ -55,7 +56,10 @@ class MoveVmAway(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         nodes.require_own_node(tx, self.node)
         if not is_evacuated(tx, self.node):
-            raise Conflict("evacuation-over", f"node {nodes.node_name(tx, self.node)} is no longer being evacuated")
+            raise Conflict(
+                "evacuation-over",
+                phrase("node {node} is no longer being evacuated", node=nodes.node_name(tx, self.node)),
+            )
         started = start_migration(tx, self.vm)
         # A VM that was moved several times returns to where a user had it.
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node NOT IN (SELECT id FROM node)", (self.vm,))
@@ -80,7 +84,7 @@ class BringVmBack(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         nodes.require_own_node(tx, self.node)
         if not tx.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (self.vm, self.node)):
-            raise Conflict("evacuation-over", f"VM {self.vm} does not return to this node")
+            raise Conflict("evacuation-over", phrase("VM {vm} does not return to this node", vm=self.vm))
         return start_migration(tx, self.vm, target=self.node)
 
 

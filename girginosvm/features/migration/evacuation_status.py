@@ -218,7 +218,7 @@ class _Planner:
         if not result.node:
             return _no_node(tuple(found for found in result.candidates if found.code != "elsewhere"))
         if reason := address_conflict(self._reader, row.id, result.node):
-            return _Reason(code="address-taken", detail=reason)
+            return _Reason(code="address-taken", detail=str(reason))
         if failure := _recent_failure(self._reader, row.id):
             return failure
         self._memory[result.node] += request.memory_bytes
@@ -244,7 +244,7 @@ def _no_node(candidates: tuple[CandidateResult, ...]) -> _Reason:
         PlacementReason(result.name, result.text, result.message_code, result.values)
         for result in summarize(candidates)
     ]
-    return _Reason(code=main_reason(candidates), detail=explain(candidates), nodes=reasons)
+    return _Reason(code=main_reason(candidates), detail=explain(candidates).text, nodes=reasons)
 
 
 def _recent_failure(reader: Reader, vm: str) -> _Reason | None:

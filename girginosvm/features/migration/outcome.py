@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.records import Migration
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration
@@ -15,7 +16,9 @@ _RETRY_S: Final = 0.5
 
 def host_shuts_down(context: NodeContext) -> HostError:
     """Return the error for a migration from or to a node whose host is shutting its guests down."""
-    return HostError("live-migration-failed", f"the host of node {context.node_name} is shutting its guests down")
+    return HostError(
+        "live-migration-failed", phrase("the host of node {node} is shutting its guests down", node=context.node_name)
+    )
 
 
 async def propose_until_known(context: NodeContext, command: CompleteMigration | EndMigration) -> None:

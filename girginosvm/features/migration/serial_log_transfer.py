@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.on_host import serial_log
 
 _BLOCK_BYTES: Final = 256 * 1024
@@ -41,7 +42,9 @@ class SerialLogReceiver:
             Path(self._socket).unlink(missing_ok=True)
             self._server = await asyncio.start_unix_server(self._receive, self._socket)
         except OSError as error:
-            raise HostError("channel-failed", f"cannot receive the serial console log: {error}") from error
+            raise HostError(
+                "channel-failed", phrase("cannot receive the serial console log: {reason}", reason=error)
+            ) from error
 
     def close(self) -> None:
         """Stop listening."""

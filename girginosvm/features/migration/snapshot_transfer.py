@@ -11,6 +11,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.hypervisor.vm_drivers import Snapshots
@@ -44,7 +45,7 @@ class SnapshotReceiver:
             Path(self._socket).unlink(missing_ok=True)
             self._server = await asyncio.start_unix_server(self._accept, self._socket, limit=4 * MIB)
         except OSError as error:
-            raise HostError("channel-failed", f"cannot receive the snapshots: {error}") from error
+            raise HostError("channel-failed", phrase("cannot receive the snapshots: {reason}", reason=error)) from error
 
     async def close(self) -> None:
         """Stop listening and end a running transfer. No file is created after this has returned."""
@@ -75,4 +76,4 @@ async def send_snapshots(
         with contextlib.closing(writer):
             await driver.send(files, reader, writer, on_progress)
     except OSError as error:
-        raise HostError("channel-failed", f"cannot send the snapshots: {error}") from error
+        raise HostError("channel-failed", phrase("cannot send the snapshots: {reason}", reason=error)) from error

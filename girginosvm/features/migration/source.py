@@ -17,6 +17,7 @@ from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
@@ -42,8 +43,8 @@ _PROGRESS_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 0.5
 # How often the connection of replicated disks is checked at the end of a migration, while the VM is paused.
 _MAX_SYNC_CHECKS: Final = 60
-_CANCELLED: Final = HostError("migration-cancelled", "the migration was cancelled")
-_INTERRUPTED: Final = HostError("live-migration-failed", "girginosvm or libvirt was restarted on the source")
+_CANCELLED: Final = HostError("migration-cancelled", phrase("the migration was cancelled"))
+_INTERRUPTED: Final = HostError("live-migration-failed", phrase("girginosvm or libvirt was restarted on the source"))
 
 
 class MigrationSource:
@@ -74,7 +75,7 @@ class MigrationSource:
                 await end_migration(self._context, row, _CANCELLED)
             elif is_target_away:
                 await end_migration(
-                    self._context, row, Unavailable("node-unreachable", "the target became unreachable")
+                    self._context, row, Unavailable("node-unreachable", phrase("the target became unreachable"))
                 )
             return
         if not await self._has_left(vm):
@@ -84,12 +85,14 @@ class MigrationSource:
                 if not await self._has_left(vm):
                     await self._context.host.migrations.cancel(vm)  # what a killed process has left
                     self._remove_sockets(vm)
-                    reason = HostError("live-migration-failed", problem.detail)
+                    reason = HostError("live-migration-failed", problem.cause)
                     await end_migration(self._context, row, await self._why_it_ended(vm, reason))
                     return
         self._remove_sockets(vm)
         if not await self._target_has_everything(row):
-            detail = "the connection of its replicated disks was lost at the end; the VM starts again on its node"
+            detail = phrase(
+                "the connection of its replicated disks was lost at the end; the VM starts again on its node"
+            )
             await end_migration(self._context, row, HostError("replica-not-ready", detail))
             return
         await propose_until_known(
@@ -160,7 +163,7 @@ class MigrationSource:
         domain = find_settled(await self._context.host.domains.observe(), vm_id)
         # A process that was killed may have left it paused.
         if vm.power == "on" and (domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED)):
-            raise HostError("domain-off", f"VM {vm.name} stopped while its disks were copied")
+            raise HostError("domain-off", phrase("VM {vm} stopped while its disks were copied", vm=vm.name))
         if any(disk.is_replicated for disk in disks):
             await wait_until_ready(self._context, vm_id)
         else:
@@ -302,7 +305,7 @@ class MigrationSource:
             # Without the connection the target could not use its copy. If that were noticed only at the end, the VM
             # would have to boot again.
             if is_replicated and not await is_in_sync(self._context, vm):
-                raise HostError("replica-not-ready", "the copies of its disks have lost their connection")
+                raise HostError("replica-not-ready", phrase("the copies of its disks have lost their connection"))
 
     async def _watch_progress(self, vm: str) -> None:
         while True:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.texts.messages import Message, event_text, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
@@ -45,12 +46,14 @@ def placement_request(
     if row.adopted or any(not disk.pool for disk in disks):
         raise Conflict(
             "migration-unsupported",
-            f"cannot migrate VM {row.name}: it was adopted, and its disks are outside all storage pools",
+            phrase(
+                "cannot migrate VM {name}: it was adopted, and its disks are outside all storage pools", name=row.name
+            ),
         )
     if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
-        require_no_snapshots(db, row, "move to LVM")
+        require_no_snapshots(db, row, phrase("move to LVM"))
     if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
-        detail = f"cannot move VM {row.name}: it has new devices that need a restart"
+        detail = phrase("cannot move VM {name}: it has new devices that need a restart", name=row.name)
         raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
     request = PlacementRequest(
         memory_bytes=row.memory_bytes,
@@ -106,7 +109,9 @@ def start_migration(
     _require_running(tx, row)
     if target == row.node:
         name = nodes.node_name(tx, row.node)
-        raise Conflict("same-node", f"VM {row.name} already runs on node {name}")
+        raise Conflict(
+            "same-node", phrase("VM {name} already runs on node {other_name}", name=row.name, other_name=name)
+        )
     is_replicated = replicas.uses_replicas(tx, vm)
     if is_replicated:
         target = _other_replica(tx, row, target=target, pool=pool)
@@ -114,7 +119,7 @@ def start_migration(
     target = placement.node
     _require_no_leftover(tx, row, row.node, target)
     if reason := address_conflict(tx, vm, target):
-        raise Conflict("address-taken", f"cannot migrate VM {row.name}: {reason}")
+        raise Conflict("address-taken", phrase("cannot migrate VM {name}: {reason}", name=row.name, reason=reason))
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
     disks = disks_of(tx, vm)
     pool = pool or disks[0].pool
@@ -150,10 +155,14 @@ def start_disk_copy(
 
     ``kind`` is the kind of the operation. The VM is running, or off. It can't be started or stopped meanwhile.
     """
-    require_no_snapshots(tx, row, "be replicated" if kind == "vm.replicate" else "change its pool on the same node")
+    require_no_snapshots(
+        tx, row, phrase("be replicated") if kind == "vm.replicate" else phrase("change its pool on the same node")
+    )
     if kind == "vm.replicate" and get_options(tx, row.id).iso:
         hint = f'girginosvm vm set {row.name} --iso ""'
-        raise Conflict("migration-unsupported", f"cannot replicate VM {row.name}: it has an ISO image", hint=hint)
+        raise Conflict(
+            "migration-unsupported", phrase("cannot replicate VM {name}: it has an ISO image", name=row.name), hint=hint
+        )
     if row.power == "on":
         _require_running(tx, row)
     _require_no_leftover(tx, row, row.node)
@@ -189,14 +198,16 @@ def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
     if pool or target not in ("", *others):
         raise Conflict(
             "replica-elsewhere",
-            f"cannot migrate VM {row.name} there: its disks are replicated on {names}",
-            hint=f"end the replication first: girginosvm ha unprepare {row.name}",
+            phrase("cannot migrate VM {name} there: its disks are replicated on {names}", name=row.name, names=names),
+            hint=phrase("end the replication first: girginosvm ha unprepare {name}", name=row.name),
         )
     if found is None or (found.disk, found.connection) != ("up-to-date", "connected"):
         state = found.disk if found else "missing"
-        detail = f"cannot migrate VM {row.name} now: the other copy of its disks is {state}"
+        detail = phrase(
+            "cannot migrate VM {name} now: the other copy of its disks is {state}", name=row.name, state=state
+        )
         raise Unavailable(
-            "replica-outdated", detail, hint="girginosvm drbd status shows the progress", retry_after_s=10
+            "replica-outdated", detail, hint=phrase("girginosvm drbd status shows the progress"), retry_after_s=10
         )
     return others[0]
 
@@ -204,7 +215,11 @@ def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
 def _require_no_leftover(tx: Tx, row: Vm, *node_ids: str) -> None:
     for node in node_ids:
         if tx.one("SELECT 1 FROM vm_leftover WHERE node = ? AND vm = ?", (node, row.id)):
-            detail = f"node {nodes.node_name(tx, node)} is still deleting what VM {row.name} left there earlier"
+            detail = phrase(
+                "node {node} is still deleting what VM {name} left there earlier",
+                node=nodes.node_name(tx, node),
+                name=row.name,
+            )
             raise Unavailable("leftover-exists", detail, retry_after_s=5)
 
 
@@ -238,7 +253,7 @@ def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
     )
 
 
-def address_conflict(db: Reader | Tx, vm: str, node: str) -> str:
+def address_conflict(db: Reader | Tx, vm: str, node: str) -> Message | str:
     """Why a VM cannot be on a node because of its addresses, or an empty text. In NAT networks, VMs on different nodes
     may have the same address, since they may have joined the cluster with it."""
     rows = db.all(
@@ -247,7 +262,11 @@ def address_conflict(db: Reader | Tx, vm: str, node: str) -> str:
         "WHERE mine.vm = ? AND mine.address <> '' AND other_vm.node = ? ORDER BY other.vm, other.n LIMIT 1",
         (vm, node),
     )
-    return f"VM {rows[0]['name']} on that node has the same address, {rows[0]['address']}" if rows else ""
+    return (
+        phrase("VM {vm} on that node has the same address, {address}", vm=rows[0]["name"], address=rows[0]["address"])
+        if rows
+        else ""
+    )
 
 
 def _require_running(tx: Tx, row: Vm) -> None:
@@ -255,11 +274,13 @@ def _require_running(tx: Tx, row: Vm) -> None:
     if row.power != "on" or found is None or found.state != "running":
         raise Conflict(
             "vm-off",
-            f"cannot migrate VM {row.name}: it is not running",
-            hint=f"start it first: girginosvm vm start {row.name}",
+            phrase("cannot migrate VM {name}: it is not running", name=row.name),
+            hint=phrase("start it first: girginosvm vm start {name}", name=row.name),
         )
     if found.generation < row.generation:
-        detail = f"cannot migrate VM {row.name} yet: its last request has not been carried out"
+        detail = phrase("cannot migrate VM {name} yet: its last request has not been carried out", name=row.name)
         raise Unavailable("vm-busy", detail, retry_after_s=2)
     if node := nodes.unreachable_name(tx, row.node):
-        raise Conflict("node-unheard", f"cannot migrate VM {row.name}: its node {node} is unreachable")
+        raise Conflict(
+            "node-unheard", phrase("cannot migrate VM {name}: its node {node} is unreachable", name=row.name, node=node)
+        )

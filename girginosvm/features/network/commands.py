@@ -187,7 +187,9 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
 
     def _add_addresses(self, tx: Tx, network: Network) -> None:
         if not network.addresses:
-            raise invalid("/add_addresses", f"network {network.name} does not consist of single addresses")
+            raise invalid(
+                "/add_addresses", phrase("network {network} does not consist of single addresses", network=network.name)
+            )
         larger = with_single_addresses(network, (*network.addresses.split(), *self.add_addresses))
         require_no_overlap(tx, larger, replaces=network.id)
         tx.execute(

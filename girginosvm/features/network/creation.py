@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.records import Network, NetworkDefinition
 from girginosvm.state.tx import Tx
 
@@ -19,7 +20,10 @@ def require_free_names(tx: Tx, definition: NetworkDefinition) -> None:
         Network, "SELECT * FROM network WHERE name = ? OR bridge = ? ORDER BY id", (definition.name, definition.bridge)
     )
     if existing is not None:
-        raise Conflict("network-exists", f"network {existing.name} already exists, on bridge {existing.bridge}")
+        raise Conflict(
+            "network-exists",
+            phrase("network {name} already exists, on bridge {bridge}", name=existing.name, bridge=existing.bridge),
+        )
 
 
 def free_number(tx: Tx) -> int:
@@ -31,7 +35,10 @@ def free_number(tx: Tx) -> int:
     for number in itertools.chain(range(first + 1, _MAX_NETWORKS + 1), range(1, first + 1)):
         if tx.one("SELECT 1 FROM network WHERE number = ?", (number,)) is None:
             return number
-    raise Conflict("network-taken", f"the cluster has {_MAX_NETWORKS:,} networks; delete unused ones")
+    raise Conflict(
+        "network-taken",
+        phrase("the cluster has {max_networks} networks; delete unused ones", max_networks=f"{_MAX_NETWORKS:,}"),
+    )
 
 
 def insert_network(tx: Tx, *, name: str, bridge: str, **columns: Any) -> str:

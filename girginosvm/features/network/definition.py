@@ -18,6 +18,7 @@ from girginosvm.core.host.networks import (
     reserved_reason,
 )
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.records import AddressSpace, NetworkDefinition
 
 if TYPE_CHECKING:
@@ -40,7 +41,10 @@ def define_network(command: AddNetwork) -> NetworkDefinition:
     check_bridge_name(command)
     network = _with_ipv4(command)
     if command.vlan and network.kind != "bridge":
-        raise invalid("/vlan", f"a VLAN is connected to the bridge; a network of the kind {network.kind} has none")
+        raise invalid(
+            "/vlan",
+            phrase("a VLAN is connected to the bridge; a network of the kind {kind} has none", kind=network.kind),
+        )
     network = _with_ipv6(command, network)
     _check_name_servers(command)
     firewall = default_preset(network) if command.firewall == "auto" else command.firewall
@@ -120,10 +124,12 @@ def _with_ipv4(command: AddNetwork) -> NetworkDefinition:
     net = parse_cidr(command.cidr, parse_network) if command.cidr else None
     if command.addresses or (net is not None and net.prefixlen == 32):
         if command.gateway:
-            detail = f"the gateway {command.gateway} is outside the network; single addresses need none"
-            raise invalid("/gateway", f"{detail}, because the node routes them")
+            detail = phrase(
+                "the gateway {gateway} is outside the network; single addresses need none", gateway=command.gateway
+            )
+            raise invalid("/gateway", phrase("{detail}, because the node routes them", detail=detail))
         if command.kind in ("nat", "vpc") or command.range_start or command.range_end or (net and net.prefixlen < 32):
-            raise invalid("/cidr", "single addresses are routed; they cannot have a network, a range or NAT")
+            raise invalid("/cidr", phrase("single addresses are routed; they cannot have a network, a range or NAT"))
         return with_single_addresses(with_range(command, "", 0, 0), (*command.addresses, *([str(net)] if net else [])))
     if net is None:
         check_needs_no_cidr(command)
@@ -137,20 +143,20 @@ def _with_ipv4(command: AddNetwork) -> NetworkDefinition:
 def check_bridge_name(command: AddNetwork) -> None:
     """Raise Invalid if the bridge could be taken for the interface of a VM."""
     if command.bridge.startswith("gvm"):
-        raise invalid("/bridge", "names that begin with gvm are reserved for the interfaces of VMs")
+        raise invalid("/bridge", phrase("names that begin with gvm are reserved for the interfaces of VMs"))
 
 
 def check_needs_no_cidr(command: AddNetwork) -> None:
     """Raise Invalid if the other fields make no sense without an IPv4 network."""
     needs_ipv4 = command.kind in ("nat", "vpc") or (command.kind == "routed" and not command.cidr6)
     if command.gateway or command.range_start or command.range_end or needs_ipv4:
-        raise invalid("/cidr", "--cidr is missing: a gateway, an address range, routing and NAT need a network")
+        raise invalid("/cidr", phrase("--cidr is missing: a gateway, an address range, routing and NAT need a network"))
 
 
 def check_size(command: AddNetwork, net: ipaddress.IPv4Network) -> None:
     """Raise Invalid if the IPv4 network has no room for a VM."""
     if net.prefixlen > 30 and (command.gateway or command.kind != "routed"):
-        raise invalid("/cidr", f"{net} is too small for a gateway and a VM")
+        raise invalid("/cidr", phrase("{net} is too small for a gateway and a VM", net=net))
 
 
 def parse_cidr(cidr: str, parse: Callable[[str], ipaddress.IPv4Network]) -> ipaddress.IPv4Network:
@@ -158,8 +164,10 @@ def parse_cidr(cidr: str, parse: Callable[[str], ipaddress.IPv4Network]) -> ipad
     try:
         return parse(cidr)
     except ValueError as error:
-        reason = "use --cidr6 for IPv6" if ":" in cidr else error
-        raise invalid("/cidr", f"{cidr!r} is not an IPv4 network: {reason}") from error
+        reason = phrase("use --cidr6 for IPv6") if ":" in cidr else error
+        raise invalid(
+            "/cidr", phrase("{cidr} is not an IPv4 network: {reason}", cidr=repr(cidr), reason=reason)
+        ) from error
 
 
 def address_range(command: AddNetwork, net: ipaddress.IPv4Network) -> tuple[int, int]:
@@ -168,20 +176,30 @@ def address_range(command: AddNetwork, net: ipaddress.IPv4Network) -> tuple[int,
     margin = 0 if gateway is None and command.kind == "routed" else 1  # as single addresses, all can be used
     first, last = int(net.network_address) + margin, int(net.broadcast_address) - margin
     if gateway is None and command.kind == "nat":
-        raise invalid("/gateway", "a NAT network needs a gateway (--gateway): the address that every node gets in it")
+        raise invalid(
+            "/gateway", phrase("a NAT network needs a gateway (--gateway): the address that every node gets in it")
+        )
     if gateway is not None and not first <= gateway <= last:
-        detail = f"the gateway {command.gateway} is outside the network {net}, so guests would have no route to it"
-        raise invalid("/gateway", f"{detail}; to let the node route, use --kind routed without a gateway")
+        detail = phrase(
+            "the gateway {gateway} is outside the network {net}, so guests would have no route to it",
+            gateway=command.gateway,
+            net=net,
+        )
+        raise invalid(
+            "/gateway", phrase("{detail}; to let the node route, use --kind routed without a gateway", detail=detail)
+        )
     start = ipv4_number("/range_start", command.range_start) if command.range_start else first
     end = ipv4_number("/range_end", command.range_end) if command.range_end else last
     if not first <= start <= end <= last:
-        raise invalid("/range_start", f"the address range must be inside {net}, and begin before it ends")
+        raise invalid(
+            "/range_start", phrase("the address range must be inside {net}, and begin before it ends", net=net)
+        )
     if gateway == start:
         start += 1
     elif gateway == end:
         end -= 1
     if start > end:
-        raise invalid("/range_start", "the address range contains only the gateway")
+        raise invalid("/range_start", phrase("the address range contains only the gateway"))
     return start, end
 
 
@@ -190,38 +208,53 @@ def ipv4_number(pointer: str, text: str) -> int:
     try:
         return int(ipaddress.IPv4Address(text))
     except ValueError as error:
-        raise invalid(pointer, f"{text!r} is not an IPv4 address") from error
+        raise invalid(pointer, phrase("{value} is not an IPv4 address", value=repr(text))) from error
 
 
 def _ipv6_address(pointer: str, text: str) -> ipaddress.IPv6Address:
     try:
         return ipaddress.IPv6Address(str(parse_address(text)))
     except ValueError as error:
-        raise invalid(pointer, f"{text!r} is not an IPv6 address") from error
+        raise invalid(pointer, phrase("{value} is not an IPv6 address", value=repr(text))) from error
 
 
 def _with_ipv6(command: AddNetwork, network: NetworkDefinition) -> NetworkDefinition:
     kind = network.kind
     if not command.cidr6:
         if command.gateway6 or command.slaac:
-            raise invalid("/cidr6", "--cidr6 is missing: an IPv6 gateway and router advertisements need a network")
+            raise invalid(
+                "/cidr6", phrase("--cidr6 is missing: an IPv6 gateway and router advertisements need a network")
+            )
         return network
     try:
         net = parse_prefix(command.cidr6)
     except ValueError as error:
         raise invalid("/cidr6", str(error)) from error
     if not any(map(net.overlaps, _UNICAST6)) or not 16 <= net.prefixlen <= 120:
-        raise invalid("/cidr6", f"{net} is not an IPv6 network from /16 to /120 in 2000::/3 or fc00::/7")
+        raise invalid(
+            "/cidr6", phrase("{net} is not an IPv6 network from /16 to /120 in 2000::/3 or fc00::/7", net=net)
+        )
     if command.mtu < 1280:
-        raise invalid("/mtu", "IPv6 needs an MTU of at least 1280")
+        raise invalid("/mtu", phrase("IPv6 needs an MTU of at least 1280"))
     if command.slaac and (kind == "vpc" or net.prefixlen > 64 or (net.prefixlen < 64 and kind != "routed")):
-        raise invalid("/slaac", "router advertisements need a /64, or a larger routed network, and are not for VPCs")
+        raise invalid(
+            "/slaac", phrase("router advertisements need a /64, or a larger routed network, and are not for VPCs")
+        )
     gateway = _ipv6_address("/gateway6", command.gateway6) if command.gateway6 else None
     own = LINK_GATEWAY6 if kind in ("routed", "nat") else ""
     if gateway is not None and kind != "bridge" and str(gateway) != own:
-        raise invalid("/gateway6", f"only a bridge has an IPv6 gateway; where the node routes, it is {LINK_GATEWAY6}")
+        raise invalid(
+            "/gateway6",
+            phrase(
+                "only a bridge has an IPv6 gateway; where the node routes, it is {link_gateway6}",
+                link_gateway6=LINK_GATEWAY6,
+            ),
+        )
     if gateway is not None and gateway not in net and not gateway.is_link_local:
-        raise invalid("/gateway6", f"the gateway {gateway} is outside the network {net}, and not link-local")
+        raise invalid(
+            "/gateway6",
+            phrase("the gateway {gateway} is outside the network {net}, and not link-local", gateway=gateway, net=net),
+        )
     return msgspec.structs.replace(network, cidr6=str(net), gateway6=str(gateway or own), slaac=command.slaac)
 
 
@@ -230,9 +263,16 @@ def _check_name_servers(command: AddNetwork) -> None:
         if ":" in server:
             _ipv6_address("/dns", server)
             if not command.cidr6:
-                raise invalid("/dns", f"{server!r} is not an IPv4 address, and the network has no IPv6 (--cidr6)")
+                raise invalid(
+                    "/dns",
+                    phrase(
+                        "{server} is not an IPv4 address, and the network has no IPv6 (--cidr6)", server=repr(server)
+                    ),
+                )
             continue
         ipv4_number("/dns", server)
         if not is_usable_name_server(server):
-            detail = f"guests cannot reach the DNS server {server}; without --dns they use those of their node"
+            detail = phrase(
+                "guests cannot reach the DNS server {server}; without --dns they use those of their node", server=server
+            )
             raise invalid("/dns", detail)

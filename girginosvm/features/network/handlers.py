@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.commands import AddNetwork, ImportNetworks
 from girginosvm.features.network.definition import bridge_spec, define_network, invalid, network_spec
@@ -33,7 +34,7 @@ async def check_network(context: NodeContext, command: AddNetwork, actor: Actor)
             routing = await context.read(lambda reader: empty_routing(reader, context))
             reason = await context.host.routing.problem(msgspec.structs.replace(routing, networks=(spec,)))
         if reason:
-            raise Conflict("network-taken", f"{reason} (on node {context.node_name})")
+            raise Conflict("network-taken", phrase("{reason} (on node {node})", reason=reason, node=context.node_name))
     return command if network.addresses else msgspec.structs.replace(command, cidr=network.cidr)
 
 
@@ -57,20 +58,20 @@ def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) 
     """Return the networks of a file. Raises Invalid with the number of the entry."""
     from girginosvm.core.parsing.documents import describe_error, parse_document  # YAML is slow to import
 
-    commands, place = [], "the file"
+    commands, place = [], phrase("the file")
     try:
         document = parse_document(text)
         entries = document if isinstance(document, list) else [document]
         if not 0 < len(entries) <= _MAX_IMPORTED:
-            raise ValueError(f"it must list 1 to {_MAX_IMPORTED} networks")
+            raise ValueError(phrase("it must list 1 to {max_imported} networks", max_imported=_MAX_IMPORTED))
         for number, entry in enumerate(entries, 1):
-            place = f"entry {number}"
+            place = phrase("entry {number}", number=number)
             commands.append(_network(msgspec.convert(entry, dict[str, Any]), host_bridges, node_ids))
     except (ValueError, Invalid, msgspec.ValidationError) as error:
-        reason = (
-            describe_error(error) if isinstance(error, msgspec.ValidationError) else getattr(error, "detail", error)
-        )
-        raise invalid("/document", f"no network was created: {place}: {reason}") from error
+        reason = describe_error(error) if isinstance(error, msgspec.ValidationError) else getattr(error, "cause", error)
+        raise invalid(
+            "/document", phrase("no network was created: {place}: {reason}", place=place, reason=reason)
+        ) from error
     return commands
 
 
@@ -84,7 +85,7 @@ def _network(entry: dict[str, Any], host_bridges: set[str], node_ids: dict[str, 
             fields[name] = {"yes": "true", "no": "false"}.get(str(value).lower(), str(value).lower())
     command = msgspec.convert(fields, AddNetwork, strict=False)
     if command.node and command.node not in node_ids:
-        raise ValueError(f"there is no node {command.node}")
+        raise ValueError(phrase("there is no node {node}", node=command.node))
     is_routed = "kind" not in fields and (command.cidr or command.cidr6) and not command.vlan
     kind = "routed" if is_routed and command.bridge not in host_bridges else command.kind
     command = msgspec.structs.replace(command, kind=kind, node=node_ids.get(command.node, ""))

@@ -5,8 +5,9 @@ from __future__ import annotations
 import ipaddress
 from typing import Final
 
-from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
+from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
 from girginosvm.core.host.networks import eui64_address, parse_address
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.records import Network
 from girginosvm.features.network.reservations import is_reserved, require_not_reserved
@@ -32,8 +33,8 @@ def assign_ipv6(tx: Tx, network: Network, *, vm: str, nic: int, mac: str, reques
     """Assign the requested lease or the lowest free one, if the network has IPv6."""
     if not network.cidr6:
         if requested:
-            detail = f"network {network.name} does not assign IPv6 addresses"
-            raise Invalid("address-unmanaged", detail, errors=(FieldError("/address6", detail),))
+            detail = phrase("network {network} does not assign IPv6 addresses", network=network.name)
+            raise Invalid("address-unmanaged", detail, errors=(field_error("/address6", detail),))
         return
     net = ipaddress.IPv6Network(network.cidr6)
     if network.slaac and not _bits(network):
@@ -53,18 +54,30 @@ def _requested_number(tx: Tx, network: Network, net: ipaddress.IPv6Network, requ
     try:
         address = parse_address(requested.removesuffix("/64"))
     except ValueError as error:
-        detail = f"{requested!r} is not an IPv6 address"
-        raise Invalid("address-invalid", detail, errors=(FieldError("/address6", detail),)) from error
+        detail = phrase("{requested} is not an IPv6 address", requested=repr(requested))
+        raise Invalid("address-invalid", detail, errors=(field_error("/address6", detail),)) from error
     if address not in net or (address == net[0] and not _bits(network)):
-        detail = f"{address} is no address for a VM in network {network.name}: {net}"
-        raise Invalid("address-outside", detail, errors=(FieldError("/address6", detail),))
+        detail = phrase(
+            "{address} is no address for a VM in network {network}: {net}",
+            address=address,
+            network=network.name,
+            net=net,
+        )
+        raise Invalid("address-outside", detail, errors=(field_error("/address6", detail),))
     text = lease_text(network, address)
     require_not_reserved(tx, network, text)
     holder = tx.value(
         "SELECT name FROM lease6 JOIN vm ON vm.id = vm WHERE text = ? AND network = ? ORDER BY mac", (text, network.id)
     )
     if holder or text == network.gateway6:
-        raise Conflict("address-taken", f"{text} belongs to " + (f"VM {holder}" if holder else "the gateway"))
+        raise Conflict(
+            "address-taken",
+            phrase(
+                "{value} belongs to {holder}",
+                value=text,
+                holder=phrase("VM {holder}", holder=holder) if holder else phrase("the gateway"),
+            ),
+        )
     return (int(address) - int(net[0])) >> _bits(network)
 
 
@@ -82,4 +95,6 @@ def _lowest_free_number(tx: Tx, network: Network, net: ipaddress.IPv6Network) ->
         if text != network.gateway6 and not is_reserved(tx, network.id, text):
             return number
         first = number + 1
-    raise ResourceExhausted("addresses-exhausted", f"network {network.name} has no free address in {net}")
+    raise ResourceExhausted(
+        "addresses-exhausted", phrase("network {network} has no free address in {net}", network=network.name, net=net)
+    )

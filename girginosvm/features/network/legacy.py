@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import creation, definition
 from girginosvm.features.network.definition import invalid
 from girginosvm.features.network.records import AddressSpace, Network, NetworkDefinition
@@ -38,7 +39,7 @@ def add_network(command: AddNetwork, tx: Tx) -> dict[str, str]:
 def _define_network(command: AddNetwork) -> NetworkDefinition:
     """Check the fields as version 1 did: it knows no VLANs, accepts reserved networks, and stores ``cidr`` as typed."""
     if command.vlan:
-        raise invalid("/vlan", "VLANs are not supported yet: use 0 (untagged)")
+        raise invalid("/vlan", phrase("VLANs are not supported yet: use 0 (untagged)"))
     definition.check_bridge_name(command)
     start, end = _address_range(command)
     for server in command.dns:
@@ -54,7 +55,15 @@ def _address_range(command: AddNetwork) -> tuple[int, int]:
     definition.check_size(command, net)
     start, end = definition.address_range(command, net)
     if command.gateway and start < definition.ipv4_number("/gateway", command.gateway) < end:
-        raise invalid("/range_start", f"the range {start} to {end} includes the gateway {command.gateway}")
+        raise invalid(
+            "/range_start",
+            phrase(
+                "the range {start} to {end} includes the gateway {gateway}",
+                start=start,
+                end=end,
+                gateway=command.gateway,
+            ),
+        )
     return start, end
 
 

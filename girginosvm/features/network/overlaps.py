@@ -9,6 +9,8 @@ from typing import Final
 from girginosvm.core.errors import Conflict
 from girginosvm.core.host.networks import parse_network, reserved_reason
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import legacy
 from girginosvm.features.network.definition import is_public, prefixes
 from girginosvm.features.network.records import AddressSpace, all_networks
@@ -21,12 +23,12 @@ _ROUTED_KINDS: Final = ("nat", "routed")
 def require_no_overlap(db: Database, network: AddressSpace, *, replaces: str = "") -> None:
     """Raise Conflict ``network-taken`` if ``find_overlap`` finds a reason."""
     if reason := find_overlap(db, network, replaces=replaces):
-        raise Conflict("network-taken", reason, hint="girginosvm net list shows all networks")
+        raise Conflict("network-taken", reason, hint=phrase("girginosvm net list shows all networks"))
 
 
 def find_overlap(
     db: Database, network: AddressSpace, others: tuple[AddressSpace, ...] = (), *, replaces: str = ""
-) -> str:
+) -> Message | str:
     """Return why a network cannot be in this cluster, or "" if it can.
 
     ``others`` are created together with it, and ``replaces`` is its ID if it exists already.
@@ -40,14 +42,19 @@ def find_overlap(
     existing = [other for other in all_networks(db) if other.id != replaces]
     for other in (other for other in (*existing, *others) if other.kind != "vpc"):
         if network.vlan and network.vlan == other.vlan:
-            return f"network {other.name} has VLAN {network.vlan}"
+            return phrase("network {name} has VLAN {vlan}", name=other.name, vlan=network.vlan)
         is_routed = network.kind in _ROUTED_KINDS or other.kind in _ROUTED_KINDS
         for net, taken in itertools.product(own, map(ipaddress.ip_network, prefixes(other))):
             if net.overlaps(taken) and (is_routed or ((network.vlan or other.vlan) and is_public(str(net)))):
-                return f"{net} overlaps {taken} of network {other.name}"
+                return phrase("{net} overlaps {taken} of network {name}", net=net, taken=taken, name=other.name)
     for (address, name), net in itertools.product(node_addresses(db).items(), own):
         if network.kind in _ROUTED_KINDS and ipaddress.IPv4Address(address) in net:
-            return f"{net} includes {ipaddress.IPv4Address(address)}, the address of node {name}"
+            return phrase(
+                "{net} includes {address}, the address of node {name}",
+                net=net,
+                address=ipaddress.IPv4Address(address),
+                name=name,
+            )
     return ""
 
 

@@ -8,6 +8,7 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import records, service
 from girginosvm.features.network.responses import LeaseInfo, Leases, Network, Networks
 from girginosvm.features.node.service import node_name
@@ -127,7 +128,7 @@ class ShowNetwork(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Network:
         network = reader.load_one(_ListedNetwork, f"SELECT * FROM ({_NETWORKS}) WHERE id = ?", (self.network,))
         if network is None:
-            raise NotFound("network-missing", f"there is no network {self.network}")
+            raise NotFound("network-missing", phrase("there is no network {network}", network=self.network))
         return _to_response(reader, network)
 
 

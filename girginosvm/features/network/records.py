@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from girginosvm.core.errors import NotFound
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database, Record, to_record
 
 
@@ -70,7 +71,7 @@ def get_network(db: Database, network: str) -> Network:
     """Return the network with this ID. Raises NotFound ``network-missing``."""
     found = find_network(db, network)
     if found is None:
-        raise NotFound("network-missing", f"there is no network {network}")
+        raise NotFound("network-missing", phrase("there is no network {network}", network=network))
     return found
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.records import Network
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -30,8 +31,14 @@ def is_reserved(db: Database, network: str, address: str) -> bool:
 def require_not_reserved(db: Database, network: Network, address: str) -> None:
     """Raise Conflict ``address-taken`` if the address is reserved."""
     if is_reserved(db, network.id, address):
-        hint = f"if it is free now: girginosvm ipam release {network.name} {address}"
-        raise Conflict("address-taken", f"{address} is reserved in network {network.name}", hint=hint)
+        hint = phrase(
+            "if it is free now: girginosvm ipam release {network} {address}", network=network.name, address=address
+        )
+        raise Conflict(
+            "address-taken",
+            phrase("{address} is reserved in network {network}", address=address, network=network.name),
+            hint=hint,
+        )
 
 
 def reserve(tx: Tx, network: str, address: str, *, mac: str, note: str) -> None:

@@ -7,7 +7,9 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
+from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import legacy, reservations
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.definition import prefixes
@@ -45,16 +47,21 @@ def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: 
     """Assign a MAC address, and the lowest free addresses of a network or the requested ones."""
     network = get_network(tx, network_id)
     if network.project not in ("", project):
-        detail = f"network {network.name} belongs to project {network.project}, and the VM to {project}"
-        raise Invalid("network-invalid", detail, errors=(FieldError("/network", detail),))
+        detail = phrase(
+            "network {network} belongs to project {project}, and the VM to {other_project}",
+            network=network.name,
+            project=network.project,
+            other_project=project,
+        )
+        raise Invalid("network-invalid", detail, errors=(field_error("/network", detail),))
     mac = _mac(tx, vm, nic)
     text = ""
     if network.cidr:
         number = _check_requested_address(tx, network, address) if address else _lowest_free_address(tx, network)
         text = _insert_lease(tx, network.id, number, vm=vm, nic=nic, mac=mac)
     elif address:
-        detail = f"network {network.name} does not assign addresses: leave the address out"
-        raise Invalid("address-unmanaged", detail, errors=(FieldError("/address", detail),))
+        detail = phrase("network {network} does not assign addresses: leave the address out", network=network.name)
+        raise Invalid("address-unmanaged", detail, errors=(field_error("/address", detail),))
     assign_ipv6(tx, network, vm=vm, nic=nic, mac=mac, requested=address6)
     return Lease(network.id, network.bridge, mac, text, network.mtu)
 
@@ -129,8 +136,14 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
     if network is None:
         raise Conflict(
             "bridge-unknown",
-            f"the VM's interface {mac} is on bridge {bridge}, and no network uses this bridge",
-            hint=f"create the network first: girginosvm net pool add NAME --bridge {bridge} --cidr NETWORK",
+            phrase(
+                "the VM's interface {mac} is on bridge {bridge}, and no network uses this bridge",
+                mac=mac,
+                bridge=bridge,
+            ),
+            hint=phrase(
+                "create the network first: girginosvm net pool add NAME --bridge {bridge} --cidr NETWORK", bridge=bridge
+            ),
         )
     text = address = next((text for text in addresses if ":" not in text), "")
     reservations.release_device(tx, network.id, mac)  # `ipam sync` may have reserved it for this very VM
@@ -249,30 +262,48 @@ def _lowest_free_address(tx: Tx, network: Network) -> int:
         if free is not None:
             return free
     raise ResourceExhausted(
-        "addresses-exhausted", f"network {network.name} has no free address in {_range_text(network)}"
+        "addresses-exhausted",
+        phrase(
+            "network {network} has no free address in {range_text}",
+            network=network.name,
+            range_text=_range_text(network),
+        ),
     )
 
 
-def _range_text(network: Network) -> str:
+def _range_text(network: Network) -> Message | str:
     if network.addresses:
-        return "its list of single addresses"
-    return f"{ipaddress.IPv4Address(network.range_start)} to {ipaddress.IPv4Address(network.range_end)}"
+        return phrase("its list of single addresses")
+    return phrase(
+        "{range_start} to {range_end}",
+        range_start=ipaddress.IPv4Address(network.range_start),
+        range_end=ipaddress.IPv4Address(network.range_end),
+    )
 
 
 def _check_requested_address(tx: Tx, network: Network, address: str) -> int:
     try:
         requested = ipaddress.IPv4Address(address)
     except ValueError as error:
-        detail = f"{address!r} is not an IPv4 address"
-        raise Invalid("address-invalid", detail, errors=(FieldError("/address", detail),)) from error
+        detail = phrase("{address} is not an IPv4 address", address=repr(address))
+        raise Invalid("address-invalid", detail, errors=(field_error("/address", detail),)) from error
     is_listed = not network.addresses or str(requested) in network.addresses.split()
     if not (network.range_start <= int(requested) <= network.range_end and is_listed):
-        detail = f"{requested} is outside the address range of network {network.name}: {_range_text(network)}"
-        raise Invalid("address-outside", detail, errors=(FieldError("/address", detail),))
+        detail = phrase(
+            "{requested} is outside the address range of network {network}: {range_text}",
+            requested=requested,
+            network=network.name,
+            range_text=_range_text(network),
+        )
+        raise Invalid("address-outside", detail, errors=(field_error("/address", detail),))
     reservations.require_not_reserved(tx, network, str(requested))
     if not any(first <= int(requested) <= last for first, last in assignable_ranges(tx, network)):
-        owner = f"of network {network.name}'s gateway" if str(requested) == network.gateway else "of a node"
-        raise Conflict("address-taken", f"{requested} is the address {owner}")
+        owner = (
+            phrase("of network {network}'s gateway", network=network.name)
+            if str(requested) == network.gateway
+            else phrase("of a node")
+        )
+        raise Conflict("address-taken", phrase("{requested} is the address {owner}", requested=requested, owner=owner))
     _check_free(tx, network, requested)
     return int(requested)
 
@@ -282,7 +313,13 @@ def _check_existing_address(tx: Tx, network: Network, address: str, node: str) -
     number = ipaddress.IPv4Address(address)
     if not any(number in ipaddress.ip_network(prefix) for prefix in prefixes(network)):
         raise Conflict(
-            "address-outside", f"the VM's address {number} is outside network {network.name} ({network.cidr})"
+            "address-outside",
+            phrase(
+                "the VM's address {number} is outside network {network} ({cidr})",
+                number=number,
+                network=network.name,
+                cidr=network.cidr,
+            ),
         )
     _check_free(tx, network, number, node)
     return int(number)
@@ -298,7 +335,12 @@ def _check_free(tx: Tx, network: Network, number: ipaddress.IPv4Address, node: s
         (network.id, int(number), node, only_on_node),
     )
     if taken is not None:
-        raise Conflict("address-taken", f"{number} is already assigned to VM {taken['name']} ({taken['id']})")
+        raise Conflict(
+            "address-taken",
+            phrase(
+                "{number} is already assigned to VM {taken} ({id})", number=number, taken=taken["name"], id=taken["id"]
+            ),
+        )
 
 
 def _mac(tx: Tx, vm: str, nic: int) -> str:
@@ -308,4 +350,4 @@ def _mac(tx: Tx, vm: str, nic: int) -> str:
         mac = "52:54:00:" + ":".join(f"{byte:02x}" for byte in digest[:3])
         if tx.one("SELECT 1 FROM vm_nic WHERE mac = ?", (mac,)) is None:
             return mac
-    raise ResourceExhausted("macs-exhausted", "no free MAC address was found in 256 attempts")
+    raise ResourceExhausted("macs-exhausted", phrase("no free MAC address was found in 256 attempts"))

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict, Forbidden, WrongNode
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host.host_types import HostFacts
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import legacy
 from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
 from girginosvm.features.node.records import cordons_of, find_node
@@ -50,7 +51,10 @@ class ReportNode(Command, frozen=True, kw_only=True):
         before = find_node(tx, self.node)
         other = tx.value("SELECT id FROM node WHERE name = ?", (self.name,))
         if other is not None and other != self.node:
-            raise Conflict("node-name-taken", f"another node ({other}) already has the name {self.name}")
+            raise Conflict(
+                "node-name-taken",
+                phrase("another node ({other}) already has the name {name}", other=other, name=self.name),
+            )
         tx.execute("DELETE FROM node WHERE id = ?", (self.node,))
         facts = self.facts
         tx.insert(
@@ -105,7 +109,7 @@ class ReportRelease(Command, frozen=True, kw_only=True):
         require_own_node(tx, self.node)
         reject_stale_report(tx, self.node, "release", self.sequence)
         if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (self.node,)):
-            raise Forbidden("member-gone", f"node {self.node} was removed from this cluster")
+            raise Forbidden("member-gone", phrase("node {node} was removed from this cluster", node=self.node))
         record_release(tx, self.node, self.release, self.level)
         return {"node": self.node}
 
@@ -142,7 +146,7 @@ class ReportReachability(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_node(tx, self.node)
         if self.away and tx.node == self.node:
-            raise WrongNode("not-your-row", f"node {tx.node} said of itself that it is away")
+            raise WrongNode("not-your-row", phrase("node {node} said of itself that it is away", node=tx.node))
         before = tx.one("SELECT since_ms FROM node_away WHERE node = ?", (self.node,))
         if self.away and before is None:
             tx.insert("node_away", node=self.node, since_ms=tx.log_time_ms)

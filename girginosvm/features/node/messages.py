@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.texts.messages import Message, register_messages
 from girginosvm.features.node.stored_messages import STORED_MESSAGES
 
 _SHARE_NOW: Final = "{share} % of its memory is provisioned, this VM included"
@@ -85,6 +86,8 @@ MESSAGES: Final = {
     for suffix, group in _GROUP_TEXTS.items()
 }
 
+register_messages("placed", MESSAGES)
+
 
 class PlacementMessage(msgspec.Struct, frozen=True):
     """A message by its code, with its values. Numbers stay numbers, so that the panel can format them."""
@@ -96,6 +99,11 @@ class PlacementMessage(msgspec.Struct, frozen=True):
     def text(self) -> str:
         """In English."""
         return MESSAGES[self.code].format(**self.values)
+
+    @property
+    def message(self) -> Message:
+        """The same as a part of an error."""
+        return Message(f"placed.{self.code}", {**self.values})
 
     @property
     def stored_text(self) -> str:

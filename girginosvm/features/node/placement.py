@@ -12,6 +12,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.parsing.units import format_size
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import (
     CandidateResult,
@@ -132,11 +134,14 @@ def summarize(results: tuple[CandidateResult, ...]) -> tuple[CandidateResult, ..
     return (*results[:MAX_REASONS], *more)
 
 
-def explain(results: tuple[CandidateResult, ...]) -> str:
-    """Return the reasons of all nodes as one text."""
-    return "; ".join(
-        f"node {result.name} {result.text}" if result.node else result.text for result in summarize(results)
-    )
+def explain(results: tuple[CandidateResult, ...]) -> Message:
+    """Return the reasons of all nodes as one message."""
+    return clauses(map(_explain_result, summarize(results)))
+
+
+def _explain_result(result: CandidateResult) -> Message | str:
+    reason = PlacementMessage(result.message_code, result.values).message if result.message_code else result.text
+    return phrase("node {node} {reason}", node=result.name, reason=reason) if result.node else reason
 
 
 def _failed_filter(request: PlacementRequest, node: Candidate) -> tuple[str, PlacementMessage | None]:

@@ -10,6 +10,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.node import records
 from girginosvm.features.node.processors import host_level, host_processor, level_name
@@ -143,7 +144,7 @@ class ShowNode(Query, frozen=True, kw_only=True):
         stale = stale_nodes(reader)
         row = reader.load_one(_ListedNode, f"SELECT * FROM ({_SQL}) WHERE id = ?", (_json_list(stale), self.node))
         if row is None:
-            raise NotFound("node-missing", f"node {self.node} does not exist")
+            raise NotFound("node-missing", phrase("node {node} does not exist", node=self.node))
         cordons = cordons_of(reader, self.node)[self.node]
         return to_response(row, cordons, host_processor(reader, self.node), heard=self.node not in stale)
 

@@ -18,6 +18,7 @@ from girginosvm.core.errors import (
     WrongNode,
 )
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement import (
@@ -151,7 +152,9 @@ def require_own_node(tx: Tx, node: str) -> None:
     Such a refusal is stored as an event.
     """
     if tx.node != node:
-        raise WrongNode("not-your-row", f"node {tx.node} spoke for node {node}")
+        raise WrongNode(
+            "not-your-row", phrase("node {node} spoke for node {other_node}", node=tx.node, other_node=node)
+        )
 
 
 def reject_stale_report(tx: Tx, node: str, subject: str, sequence: int) -> None:
@@ -161,7 +164,13 @@ def reject_stale_report(tx: Tx, node: str, subject: str, sequence: int) -> None:
         return
     last = tx.value("SELECT sequence FROM report WHERE node = ? AND subject = ?", (node, subject))
     if last is not None and last >= sequence:
-        detail = f"node {node} has already sent report {last} about {subject}; this is report {sequence}"
+        detail = phrase(
+            "node {node} has already sent report {last} about {subject}; this is report {sequence}",
+            node=node,
+            last=last,
+            subject=subject,
+            sequence=sequence,
+        )
         raise PreconditionFailed("report-late", detail)
     tx.execute("INSERT OR REPLACE INTO report VALUES (?, ?, ?)", (node, subject, sequence))
 
@@ -175,7 +184,7 @@ def get_node(db: Database, node: str) -> Node:
     """Return a node. Raises NotFound ``node-missing``."""
     row = find_node(db, node)
     if row is None:
-        raise NotFound("node-missing", f"node {node} does not exist")
+        raise NotFound("node-missing", phrase("node {node} does not exist", node=node))
     return row
 
 
@@ -246,7 +255,9 @@ def place(
     # The node that sent the request is reachable.
     result = choose_node(request, _candidates(tx, tx.node, pools, group_members))
     if not result.candidates:
-        raise Unavailable("no-node", "no node is ready for VMs yet; try again in a few seconds", retry_after_s=2)
+        raise Unavailable(
+            "no-node", phrase("no node is ready for VMs yet; try again in a few seconds"), retry_after_s=2
+        )
     if not result.node:
         raise _placement_error(result)
     return result
@@ -337,7 +348,7 @@ def _cordon_reason(row: Cordon) -> PlacementMessage:
 def _placement_error(result: PlacementResult) -> Problem:
     candidates = tuple(candidate for candidate in result.candidates if candidate.code != "elsewhere")
     if not candidates:
-        return Conflict("no-other-node", "the cluster has no other node for VMs")
+        return Conflict("no-other-node", phrase("the cluster has no other node for VMs"))
     code, detail = main_reason(candidates), explain(candidates)
     match code:
         case "pool-unknown":
@@ -347,7 +358,9 @@ def _placement_error(result: PlacementResult) -> Problem:
         case "memory-short" | "numa-node-full" | "pool-full":
             return ResourceExhausted(code, detail)
         case "cpu-incompatible":
-            hint = "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot"
+            hint = phrase(
+                "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot"
+            )
             return Conflict(code, detail, hint=hint)
         case _:
             return Conflict(code, detail)

@@ -29,7 +29,7 @@ class FailOperation(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = find_operation(tx, self.operation)
         if row is None:
-            raise NotFound("operation-missing", f"there is no operation {self.operation}")
+            raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
         service.finish(
             tx,
             row.subject_id,

@@ -8,6 +8,7 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.operation import records
 from girginosvm.features.operation.responses import ErrorInfo, Operation, Operations
@@ -122,5 +123,5 @@ class ShowOperation(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Operation:
         row = reader.load_one(_ListedOperation, f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.operation,))
         if row is None:
-            raise NotFound("operation-missing", f"there is no operation {self.operation}")
+            raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
         return _to_response(row)

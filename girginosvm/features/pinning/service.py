@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import ResourceExhausted
 from girginosvm.core.host.tuning_types import Pinning, Tuning
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import NodeCapabilities, capabilities_by_node, decode_capabilities
 from girginosvm.features.node.messages import PlacementMessage
@@ -73,7 +74,9 @@ def require_offer(tx: Tx, demand: Demand, vm: str, node: str) -> Pinning:
     capabilities, bookings = decode_capabilities(found["capabilities"]), [_booking(row) for row in rows]
     offer = allocate(demand, capabilities, free_resources(capabilities, found["reserve_bytes"], bookings))
     if isinstance(offer, PlacementMessage):
-        raise ResourceExhausted("numa-node-full", f"node {nodes.node_name(tx, node)} {offer.text}")
+        raise ResourceExhausted(
+            "numa-node-full", phrase("node {node} {reason}", node=nodes.node_name(tx, node), reason=offer.message)
+        )
     return offer
 
 

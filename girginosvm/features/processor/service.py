@@ -10,8 +10,9 @@ from typing import Annotated, Final
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.processors import host_processor, host_processors
@@ -55,9 +56,9 @@ def find_model(db: Reader | Tx, name: str) -> str:
         for model in host.models:
             if model.name.lower() == name.lower():
                 return model.name
-    detail = f"no node offers the CPU model {name}"
-    hint = "girginosvm cpu-model list shows the models and their nodes"
-    raise Invalid("cpu-model-unknown", detail, hint=hint, errors=(FieldError("/cpu_model", detail),))
+    detail = phrase("no node offers the CPU model {name}", name=name)
+    hint = phrase("girginosvm cpu-model list shows the models and their nodes")
+    raise Invalid("cpu-model-unknown", detail, hint=hint, errors=(field_error("/cpu_model", detail),))
 
 
 def find_machine_type(tx: Tx, name: str, node_ids: Iterable[str]) -> str:
@@ -67,13 +68,13 @@ def find_machine_type(tx: Tx, name: str, node_ids: Iterable[str]) -> str:
     if name.lower() == LATEST_MACHINE_TYPE:
         offers = [hosts[node].machine_types for node in node_ids if node in hosts]
         matches = [kind for offer in offers for kind in offer if all(kind in other for other in offers)]
-        detail = "the nodes of the VM have reported no common machine type"
+        detail = phrase("the nodes of the VM have reported no common machine type")
     else:
         matches = [kind for host in hosts.values() for kind in host.machine_types if kind.lower() == name.lower()]
-        detail = f"no node offers the machine type {name}"
+        detail = phrase("no node offers the machine type {name}", name=name)
     if not matches:
-        hint = "girginosvm node cpu NODE shows the machine types of a node"
-        raise Invalid("machine-type-unknown", detail, hint=hint, errors=(FieldError("/machine_type", detail),))
+        hint = phrase("girginosvm node cpu NODE shows the machine types of a node")
+        raise Invalid("machine-type-unknown", detail, hint=hint, errors=(field_error("/machine_type", detail),))
     return matches[0]
 
 
@@ -146,5 +147,9 @@ def require_startable(tx: Tx, settings: ProcessorSettings, node_ids: Iterable[st
     for node in node_ids:
         if node in unsuitable:
             name = nodes.node_name(tx, node)
-            hint = f"girginosvm node cpu {name} shows what the node offers"
-            raise Conflict("cpu-incompatible", f"node {name} {unsuitable[node][1].text}", hint=hint)
+            hint = phrase("girginosvm node cpu {name} shows what the node offers", name=name)
+            raise Conflict(
+                "cpu-incompatible",
+                phrase("node {name} {reason}", name=name, reason=unsuitable[node][1].message),
+                hint=hint,
+            )

@@ -13,6 +13,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.records import ReplicaSet
@@ -26,7 +27,9 @@ def _own_replica_set(tx: Tx, vm: str, node: str) -> ReplicaSet:
         ReplicaSet, "SELECT s.* FROM replica_set s JOIN vm ON vm.id = s.vm WHERE s.vm = ? AND vm.node = ?", (vm, node)
     )
     if row is None:
-        raise PreconditionFailed("generation-stale", f"VM {vm} is no longer on node {nodes.node_name(tx, node)}")
+        raise PreconditionFailed(
+            "generation-stale", phrase("VM {vm} is no longer on node {node}", vm=vm, node=nodes.node_name(tx, node))
+        )
     return row
 
 

@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
@@ -25,19 +26,24 @@ async def wait_until_ready(context: NodeContext, vm: str) -> None:
 
     def problem(reader: Reader) -> HostError | None:
         if not reader.one("SELECT 1 FROM vm_migration WHERE vm = ? AND cancelled = 0", (vm,)):
-            return HostError("migration-cancelled", "the migration was cancelled")
+            return HostError("migration-cancelled", phrase("the migration was cancelled"))
         row = reader.one(
             "SELECT node, problem_code, problem FROM replica_found WHERE vm = ? AND problem_code <> '' "
             "ORDER BY node LIMIT 1",
             (vm,),
         )
         if row is not None:
-            return HostError(row["problem_code"], f"{nodes.node_name(reader, row['node'])}: {row['problem']}")
+            return HostError(
+                row["problem_code"],
+                phrase("{node}: {problem}", node=nodes.node_name(reader, row["node"]), problem=row["problem"]),
+            )
         away = next(
             (node for node in replicas.replica_nodes(reader, vm) if node in nodes.unreachable_nodes(reader)), ""
         )
         if away:
-            return HostError("node-unreachable", f"node {nodes.node_name(reader, away)} became unreachable")
+            return HostError(
+                "node-unreachable", phrase("node {node} became unreachable", node=nodes.node_name(reader, away))
+            )
         return None
 
     is_moving = await context.read(lambda reader: replicas.uses_replicas(reader, vm))
@@ -47,7 +53,10 @@ async def wait_until_ready(context: NodeContext, vm: str) -> None:
         if reason := await context.read(problem):
             raise reason
         if context.clock.monotonic_ms() > deadline_ms:
-            raise HostError("replica-not-ready", f"the copies of the disks were not equal within {timeout_min} minutes")
+            raise HostError(
+                "replica-not-ready",
+                phrase("the copies of the disks were not equal within {timeout_min} minutes", timeout_min=timeout_min),
+            )
         await asyncio.sleep(_INTERVAL_S)
 
 

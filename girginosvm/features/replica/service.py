@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
@@ -135,21 +136,31 @@ def rename(tx: Tx, vm: str, name: str) -> None:
 def require_no_replicas(tx: Tx, row: VmView) -> None:
     """Raise an error when a VM has replicated disks, or still had them a moment ago."""
     if replica_nodes(tx, row.id):
-        detail = f"the disks of VM {row.name} are already replicated on {replica_names(tx, row.id)}"
+        detail = phrase(
+            "the disks of VM {name} are already replicated on {names}", name=row.name, names=replica_names(tx, row.id)
+        )
         raise Conflict("replica-exists", detail)
     if left := tx.one("SELECT node FROM replica WHERE vm = ? ORDER BY node LIMIT 1", (row.id,)):
-        detail = f"node {nodes.node_name(tx, left['node'])} is still deleting an earlier copy of VM {row.name}"
+        detail = phrase(
+            "node {node} is still deleting an earlier copy of VM {name}",
+            node=nodes.node_name(tx, left["node"]),
+            name=row.name,
+        )
         raise Unavailable("replica-leftover", detail, retry_after_s=5)
 
 
-def require_local_disks(tx: Tx, row: VmView, what: str) -> None:
+def require_local_disks(tx: Tx, row: VmView, what: Message | str) -> None:
     """Raise Conflict ``replica-exists`` if the disks of a VM are replicated.
 
     ``what`` completes "the VM cannot ..." in the error.
     """
     if replica_nodes(tx, row.id):
-        hint = f"end the replication for this: girginosvm ha unprepare {row.name}"
-        raise Conflict("replica-exists", f"VM {row.name} cannot {what} while its disks are replicated", hint=hint)
+        hint = phrase("end the replication for this: girginosvm ha unprepare {name}", name=row.name)
+        raise Conflict(
+            "replica-exists",
+            phrase("VM {name} cannot {what} while its disks are replicated", name=row.name, what=what),
+            hint=hint,
+        )
 
 
 def free_port(tx: Tx, first: str, second: str) -> int:
@@ -160,9 +171,11 @@ def free_port(tx: Tx, first: str, second: str) -> int:
     used = {row["port"] for row in rows}
     port = next((port for port in PORTS if port not in used), 0)
     if not port:
-        names = f"{nodes.node_name(tx, first)} and {nodes.node_name(tx, second)}"
-        detail = f"all {len(PORTS)} ports for replicated disks are in use on {names}"
-        raise ResourceExhausted("replica-ports", detail, hint="choose another node with --target")
+        names = phrase(
+            "{node} and {other_node}", node=nodes.node_name(tx, first), other_node=nodes.node_name(tx, second)
+        )
+        detail = phrase("all {count} ports for replicated disks are in use on {names}", count=len(PORTS), names=names)
+        raise ResourceExhausted("replica-ports", detail, hint=phrase("choose another node with --target"))
     return port
 
 

@@ -18,6 +18,7 @@ from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.plan import DesiredReplica, LocalState
@@ -91,8 +92,10 @@ async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool
         if not desired.has_vm:  # the source of the migration does not allow two primaries yet
             await asyncio.sleep(_SOURCE_RETRY_S)
             return
-        advice = f"if VM {desired.name} was on another host that has failed, make sure that this host is off"
-        raise HostError("replica-refused", f"{error.detail}; {advice}") from error
+        advice = phrase(
+            "if VM {vm} was on another host that has failed, make sure that this host is off", vm=desired.name
+        )
+        raise HostError("replica-refused", phrase("{reason}; {advice}", reason=error.cause, advice=advice)) from error
     context.trigger("vm")
 
 
@@ -104,7 +107,10 @@ async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:
     for disk, pool in zip(spec.disks, desired.pools, strict=True):
         present = await volumes.observe(os.path.dirname(disk.backing)) if desired.is_known else ()
         if desired.is_known and disk.backing not in {volume.path for volume in present}:
-            raise HostError("volume-lost", f"the copy {disk.backing} is missing; its storage pool may not be mounted")
+            raise HostError(
+                "volume-lost",
+                phrase("the copy {backing} is missing; its storage pool may not be mounted", backing=disk.backing),
+            )
         await volumes.ensure_pool(pool)
         size_bytes = backing_bytes(disk.size_bytes)
         await volumes.ensure(VolumeSpec(path=disk.backing, format="raw", size_bytes=size_bytes, pool=pool))
@@ -138,4 +144,6 @@ def _ip_address(api_address: str) -> str:
     try:
         return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
     except OSError as error:
-        raise HostError("address-unknown", f"cannot find the address of {host}: {error.strerror}") from error
+        raise HostError(
+            "address-unknown", phrase("cannot find the address of {host}: {reason}", host=host, reason=error.strerror)
+        ) from error

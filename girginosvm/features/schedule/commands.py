@@ -5,9 +5,10 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound, Problem, Unavailable
+from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, Unavailable, field_error
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.schedule import service
 from girginosvm.features.schedule.cron import parse_cron
@@ -25,8 +26,8 @@ MAX_DELAY_MS: Final = 600_000  # a later run would surprise its user
 _DEFAULT_KEEP: Final = 7
 
 
-def _invalid(pointer: str, detail: str) -> Invalid:
-    return Invalid("schedule-invalid", detail, errors=(FieldError(pointer, detail),))
+def _invalid(pointer: str, detail: Message | str) -> Invalid:
+    return Invalid("schedule-invalid", detail, errors=(field_error(pointer, detail),))
 
 
 @action(
@@ -57,17 +58,28 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
     def apply(self, tx: Tx) -> dict[str, str]:
         row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
         if self.keep and self.what != "snapshot":
-            raise _invalid("/keep", "--keep is for snapshots only")
+            raise _invalid("/keep", phrase("--keep is for snapshots only"))
         if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
-            raise Conflict("snapshot-unsupported", f"the disks of VM {row.name} cannot have snapshots")
+            raise Conflict(
+                "snapshot-unsupported", phrase("the disks of VM {name} cannot have snapshots", name=row.name)
+            )
         if len(service.schedules_of(tx, self.vm)) >= MAX_SCHEDULES:
-            raise _invalid("/vm", f"VM {row.name} has {MAX_SCHEDULES} schedules, which is the limit")
+            raise _invalid(
+                "/vm",
+                phrase(
+                    "VM {name} has {max_schedules} schedules, which is the limit",
+                    name=row.name,
+                    max_schedules=MAX_SCHEDULES,
+                ),
+            )
         keep = (self.keep or _DEFAULT_KEEP) if self.what == "snapshot" else 0
         schedule = service.ImportedSchedule(tx.new_id(), self.what, cron, keep)
         try:
             next_ms = service.insert_schedule(tx, self.vm, schedule)
         except ValueError as error:
-            raise _invalid("/cron", f"cannot use the cron expression {cron!r}: {error}") from error
+            raise _invalid(
+                "/cron", phrase("cannot use the cron expression {cron}: {reason}", cron=repr(cron), reason=error)
+            ) from error
         text = event_text("schedule.added", name=row.name, what=self.what, cron=cron)
         tx.event("schedule.added", "vm", self.vm, text)
         return {"schedule": schedule.id, "next_at": rfc3339(next_ms)}
@@ -92,7 +104,7 @@ class RemoveSchedule(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = tx.load_one(StoredSchedule, "SELECT * FROM schedule WHERE id = ?", (self.schedule,))
         if row is None:
-            raise NotFound("schedule-missing", f"there is no schedule {self.schedule}")
+            raise NotFound("schedule-missing", phrase("there is no schedule {schedule}", schedule=self.schedule))
         tx.execute("DELETE FROM schedule WHERE id = ?", (self.schedule,))
         text = event_text("schedule.removed", name=get_vm(tx, row.vm).name, what=row.action, cron=row.cron)
         tx.event("schedule.removed", "vm", row.vm, text)

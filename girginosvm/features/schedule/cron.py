@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.timestamps import calendar_day
 
 _MINUTE_MS: Final = 60_000
@@ -17,11 +19,11 @@ _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep",
 _WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 # Each field has a name, its lowest and highest value, and the names of its values from the lowest on.
 _FIELDS: Final = (
-    ("minute", 0, 59, ()),
-    ("hour", 0, 23, ()),
-    ("day", 1, 31, ()),
-    ("month", 1, 12, _MONTHS),
-    ("weekday", 0, 7, _WEEKDAYS),
+    (phrase("minute"), 0, 59, ()),
+    (phrase("hour"), 0, 23, ()),
+    (phrase("day"), 1, 31, ()),
+    (phrase("month"), 1, 12, _MONTHS),
+    (phrase("weekday"), 0, 7, _WEEKDAYS),
 )
 _SHORT_FORMS: Final = {"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *"}
 _PART: Final = re.compile(r"(\*|(\w+)(?:-(\w+))?)(?:/(\d+))?", re.ASCII)
@@ -47,7 +49,7 @@ class Cron(NamedTuple):
                 for minute in self.minutes:
                     if (due_ms := midnight_ms + (60 * hour + minute) * _MINUTE_MS) > time_ms:
                         return due_ms
-        raise ValueError("no date matches it")
+        raise ValueError(phrase("no date matches it"))
 
     def _matches(self, month: int, day: int, weekday: int) -> bool:
         matches = day in self.days, any(wanted % 7 == weekday % 7 for wanted in self.weekdays)
@@ -59,27 +61,43 @@ def parse_cron(text: str) -> Cron:
     text = text.strip().lower()
     words = _SHORT_FORMS.get(text, text).split()
     if len(words) != len(_FIELDS):
-        raise ValueError(f"it has {len(words)} fields instead of five: minute, hour, day, month and weekday")
+        raise ValueError(
+            phrase("it has {count} fields instead of five: minute, hour, day, month and weekday", count=len(words))
+        )
     minutes, hours, days, months, weekdays = (_values(word, *field) for word, field in zip(words, _FIELDS, strict=True))
     return Cron(minutes, hours, days, months, weekdays, words[2].startswith("*") or words[4].startswith("*"))
 
 
-def _values(word: str, name: str, lowest: int, highest: int, names: tuple[str, ...]) -> list[int]:
+def _values(word: str, name: Message, lowest: int, highest: int, names: tuple[str, ...]) -> list[int]:
     def number(text: str) -> int:
         value = lowest + names.index(text) if text in names else int(text) if text.isdecimal() else -1
         if not lowest <= value <= highest:
-            raise ValueError(f"the {name} {text} is not from {lowest} to {highest}")
+            raise ValueError(
+                phrase(
+                    "the {name} {value} is not from {lowest} to {highest}",
+                    name=name,
+                    value=text,
+                    lowest=lowest,
+                    highest=highest,
+                )
+            )
         return value
 
     values: set[int] = set()
     for part in word.split(","):
         match = _PART.fullmatch(part)
         if match is None or (match[4] and not int(match[4])):
-            raise ValueError(f"the {name} {part!r} is neither *, a value nor a range, with an optional /step")
+            raise ValueError(
+                phrase(
+                    "the {name} {part} is neither *, a value nor a range, with an optional /step",
+                    name=name,
+                    part=repr(part),
+                )
+            )
         first = number(match[2]) if match[2] else lowest
         last = number(match[3]) if match[3] else first if match[2] and not match[4] else highest
         last = 7 if names is _WEEKDAYS and last == 0 < first else last  # in mon-sun, Sunday is 7
         if last < first:
-            raise ValueError(f"the range {part} ends before it begins")
+            raise ValueError(phrase("the range {part} ends before it begins", part=part))
         values.update(range(first, last + 1, int(match[4] or 1)))
     return sorted(values)

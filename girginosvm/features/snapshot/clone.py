@@ -12,6 +12,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
@@ -94,7 +95,9 @@ class CloneVm(Command, frozen=True, kw_only=True):
         rows.check_name_free(tx, source.project, self.name)
         is_temporary = not self.snapshot and supports_snapshots(tx, self.vm)
         if not (self.snapshot or is_temporary) and (source.power == "on" or tasks.has_guest(tx, self.vm)):
-            detail = f"VM {source.name} can only be cloned while it is off: its disks cannot have snapshots"
+            detail = phrase(
+                "VM {source} can only be cloned while it is off: its disks cannot have snapshots", source=source.name
+            )
             raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source.name}")
         snapshot = service.get_snapshot(tx, self.vm, self.snapshot).id if self.snapshot else ""
         clone = tx.new_id()

@@ -8,6 +8,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.pinning.service import find_pinning
@@ -61,8 +62,15 @@ def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
         node = nodes.node_name(tx, vm.node)
         raise Conflict(
             "cpu-incompatible",
-            f"the memory in snapshot {snapshot.name} cannot be used here: node {node} {reason.text}",
-            hint="move the VM to a suitable node first; or use --no-memory, which boots from the reverted disks",
+            phrase(
+                "the memory in snapshot {snapshot} cannot be used here: node {node} {reason}",
+                snapshot=snapshot.name,
+                node=node,
+                reason=reason.message,
+            ),
+            hint=phrase(
+                "move the VM to a suitable node first; or use --no-memory, which boots from the reverted disks"
+            ),
         )
 
 
@@ -116,18 +124,27 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     """
     disks = disks_of(tx, vm.id)
     if not supports_snapshots(tx, vm.id) or len({disk.pool for disk in disks}) > 1:
-        detail = f"VM {vm.name} cannot have snapshots: its disks must be unreplicated files in one storage pool"
+        detail = phrase(
+            "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool", vm=vm.name
+        )
         raise Conflict("snapshot-unsupported", detail)
     name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
     existing = service.snapshots_of(tx, vm.id)
     if any(row.name == name for row in existing):
-        raise Conflict("snapshot-exists", f"VM {vm.name} already has a snapshot named {name}")
+        raise Conflict("snapshot-exists", phrase("VM {vm} already has a snapshot named {name}", vm=vm.name, name=name))
     if len(existing) >= MAX_SNAPSHOTS:
-        raise Conflict("vm-has-snapshots", f"VM {vm.name} has {MAX_SNAPSHOTS} snapshots, which is the limit")
+        raise Conflict(
+            "vm-has-snapshots",
+            phrase(
+                "VM {vm} has {max_snapshots} snapshots, which is the limit", vm=vm.name, max_snapshots=MAX_SNAPSHOTS
+            ),
+        )
     if memory and not tasks.has_guest(tx, vm.id):
-        raise Conflict("vm-off", f"VM {vm.name} has no memory to save: it is off", hint="leave out --memory")
+        raise Conflict(
+            "vm-off", phrase("VM {vm} has no memory to save: it is off", vm=vm.name), hint=phrase("leave out --memory")
+        )
     if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm.id,)):
-        detail = f"cannot save the memory of VM {vm.name}: it has changes that need a restart"
+        detail = phrase("cannot save the memory of VM {vm}: it has changes that need a restart", vm=vm.name)
         raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
     available_bytes = require_space(tx, vm.node, disks[0].pool, vm.memory_bytes if memory else 0)
     snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0].pool).path
@@ -212,8 +229,14 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
         memory_path = snapshot.memory_path if self.memory else ""
         if memory_path and snapshot.hardware != _hardware(tx, row):
-            detail = f"the memory in snapshot {snapshot.name} does not fit: VM {row.name} was changed since"
-            raise Conflict("snapshot-unsupported", detail, hint="--no-memory reverts the disks, and boots from them")
+            detail = phrase(
+                "the memory in snapshot {snapshot} does not fit: VM {name} was changed since",
+                snapshot=snapshot.name,
+                name=row.name,
+            )
+            raise Conflict(
+                "snapshot-unsupported", detail, hint=phrase("--no-memory reverts the disks, and boots from them")
+            )
         if memory_path:
             _require_processor(tx, row, snapshot)
             rows.next_generation(tx, self.vm, power="on", stop_mode="", stop_by_ms=0)

@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import format_size
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.snapshot.clone import CopyDisksTask
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
 from girginosvm.features.vm.on_host import plan as plans
@@ -27,7 +29,7 @@ def _spec(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSp
 
 
 @contextlib.contextmanager
-def _explaining_full_pool(work: TaskContext, consequence: str) -> Iterator[None]:
+def _explaining_full_pool(work: TaskContext, consequence: Message | str) -> Iterator[None]:
     """Turn an error about a full file system into HostError ``disk-full``.
 
     QEMU, libvirt and qemu-img report a full file system only in the texts of their errors.
@@ -37,7 +39,12 @@ def _explaining_full_pool(work: TaskContext, consequence: str) -> Iterator[None]
     except HostError as error:
         if "No space left" not in error.detail and "Disk quota" not in error.detail:
             raise
-        raise HostError("disk-full", f"the storage pool {work.vm.disks[0].pool} is full; {consequence}") from error
+        raise HostError(
+            "disk-full",
+            phrase(
+                "the storage pool {pool} is full; {consequence}", pool=work.vm.disks[0].pool, consequence=consequence
+            ),
+        ) from error
 
 
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
@@ -47,9 +54,13 @@ async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskRe
     allocated_bytes = sum(min(disk.size_bytes, allocated.get(disk.path, 0)) for disk in work.vm.disks)
     try:
         if allocated_bytes > task.available_bytes:
-            sizes = f"{format_size(allocated_bytes)}, and its pool has {format_size(task.available_bytes)} left"
-            raise HostError("pool-full", f"no snapshot was created: it can grow to {sizes}")
-        with _explaining_full_pool(work, "no snapshot was created"):
+            sizes = phrase(
+                "{allocated_bytes}, and its pool has {available_bytes} left",
+                allocated_bytes=format_size(allocated_bytes),
+                available_bytes=format_size(task.available_bytes),
+            )
+            raise HostError("pool-full", phrase("no snapshot was created: it can grow to {sizes}", sizes=sizes))
+        with _explaining_full_pool(work, phrase("no snapshot was created")):
             return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
     except HostError:
         with contextlib.suppress(HostError):
@@ -64,14 +75,14 @@ async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
 
 async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
     for snapshot, memory_path in task.memory_paths.items():
-        with _explaining_full_pool(work, "deleting a snapshot needs a little free space too"):
+        with _explaining_full_pool(work, phrase("deleting a snapshot needs a little free space too")):
             await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))
 
 
 async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
     snapshots, spec = work.node.host.snapshots, _spec(work, task.snapshot)
     clone = await work.node.read(lambda reader: desired_vm(reader, work.node, task.clone))
-    with _explaining_full_pool(work, "no clone was created"):
+    with _explaining_full_pool(work, phrase("no clone was created")):
         try:
             if task.is_temporary:
                 await snapshots.create(spec)

@@ -6,6 +6,8 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot.records import StoredSnapshot
@@ -39,14 +41,18 @@ def get_snapshot(db: Reader | Tx, vm: str, name: str) -> StoredSnapshot:
     for row in snapshots_of(db, vm):
         if name in (row.name, row.id):
             return row
-    raise NotFound("snapshot-missing", f"the VM has no snapshot {name}", hint="girginosvm vm snapshot list VM")
+    raise NotFound(
+        "snapshot-missing", phrase("the VM has no snapshot {name}", name=name), hint="girginosvm vm snapshot list VM"
+    )
 
 
-def require_no_snapshots(db: Reader | Tx, vm: Vm, what: str) -> None:
+def require_no_snapshots(db: Reader | Tx, vm: Vm, what: Message | str) -> None:
     """Raise Conflict ``vm-has-snapshots`` if a VM has any. ``what`` completes "the VM cannot ..." in the error."""
     if snapshots_of(db, vm.id):
-        hint = f"delete each of them first: girginosvm vm snapshot rm {vm.name} --name NAME"
-        raise Conflict("vm-has-snapshots", f"VM {vm.name} cannot {what} while it has snapshots", hint=hint)
+        hint = phrase("delete each of them first: girginosvm vm snapshot rm {vm} --name NAME", vm=vm.name)
+        raise Conflict(
+            "vm-has-snapshots", phrase("VM {vm} cannot {what} while it has snapshots", vm=vm.name, what=what), hint=hint
+        )
 
 
 def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> None:

@@ -3,7 +3,7 @@
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, InUse, Invalid, NotFound, SafetyCheckFailed
+from girginosvm.core.errors import Conflict, InUse, Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host import pool_paths
 from girginosvm.core.texts.messages import event_text
@@ -85,22 +85,28 @@ class AddPool(Command, frozen=True, kw_only=True):
         Raises Invalid ``pool-location`` if the fields name no place, or two.
         """
         if bool(self.path) == bool(self.volume_group):
-            detail = "a storage pool needs either a path or a volume group" + (", not both" if self.path else "")
-            raise Invalid("pool-location", detail, errors=(FieldError("/path", detail),))
+            detail = phrase(
+                "a storage pool needs either a path or a volume group{path}",
+                path=phrase(", not both") if self.path else "",
+            )
+            raise Invalid("pool-location", detail, errors=(field_error("/path", detail),))
         if self.thin_pool and not self.volume_group:
-            detail = f"the volume group of the thin pool {self.thin_pool} is missing"
-            raise Invalid("pool-location", detail, errors=(FieldError("/volume_group", detail),))
+            detail = phrase("the volume group of the thin pool {thin_pool} is missing", thin_pool=self.thin_pool)
+            raise Invalid("pool-location", detail, errors=(field_error("/volume_group", detail),))
         return self.path or pool_paths.lvm_pool(self.volume_group, self.thin_pool)
 
     def apply(self, tx: Tx) -> dict[str, str]:
         path = self.location()
         if {".", ".."} & set(path.split("/")):
-            detail = f"invalid path {path}: it must not contain . or .."
-            raise Invalid("path-odd", detail, errors=(FieldError("/path", detail),))
+            detail = phrase("invalid path {path}: it must not contain . or ..", path=path)
+            raise Invalid("path-odd", detail, errors=(field_error("/path", detail),))
         self._require_allowed_path(tx)
         existing = self._find_conflicting_pool(tx)
         if existing is not None:
-            raise Conflict("pool-exists", f"storage pool {existing.name} already exists, at {existing.path}")
+            raise Conflict(
+                "pool-exists",
+                phrase("storage pool {name} already exists, at {path}", name=existing.name, path=existing.path),
+            )
         pool = tx.new_id()
         tx.insert(
             "pool",
@@ -125,8 +131,8 @@ class AddPool(Command, frozen=True, kw_only=True):
     def check_path(self) -> None:
         """Raise Invalid ``path-reserved`` for directories of the operating system and of girginosvm."""
         if self.path and (reason := pool_paths.reserved_reason(self.path)):
-            detail = f"{self.path} cannot be a storage pool: {reason}"
-            raise Invalid("path-reserved", detail, errors=(FieldError("/path", detail),))
+            detail = phrase("{path} cannot be a storage pool: {reason}", path=self.path, reason=reason)
+            raise Invalid("path-reserved", detail, errors=(field_error("/path", detail),))
 
 
 @action(
@@ -157,10 +163,15 @@ def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
     row = find_retained_disk(tx, disk)
     if row is None:
         raise NotFound(
-            "disk-missing", f"there is no retained disk {disk}", hint="girginosvm storage disk list shows all"
+            "disk-missing",
+            phrase("there is no retained disk {disk}", disk=disk),
+            hint=phrase("girginosvm storage disk list shows all"),
         )
     if row.deleting:
-        raise Conflict("disk-deleting", f"{row.path} is already being deleted on {nodes.node_name(tx, row.node)}")
+        raise Conflict(
+            "disk-deleting",
+            phrase("{path} is already being deleted on {node}", path=row.path, node=nodes.node_name(tx, row.node)),
+        )
     return row
 
 
@@ -215,15 +226,17 @@ class DeleteDisk(Command, frozen=True, kw_only=True):
         if not row.pool:
             raise SafetyCheckFailed(
                 "disk-outside-pools",
-                f"cannot delete {row.path}: it belonged to an adopted VM and is outside all storage pools",
-                hint="remove it from the list (girginosvm storage disk forget), then delete the file by hand",
+                phrase(
+                    "cannot delete {path}: it belonged to an adopted VM and is outside all storage pools", path=row.path
+                ),
+                hint=phrase("remove it from the list (girginosvm storage disk forget), then delete the file by hand"),
             )
         users = tx.column(
             "SELECT vm.name FROM vm JOIN vm_disk ON vm_disk.vm = vm.id WHERE path = ? AND node = ? ORDER BY vm.id",
             (row.path, row.node),
         )
         if users:
-            raise InUse("disk-taken", f"cannot delete {row.path}: VM {users[0]} uses it")
+            raise InUse("disk-taken", phrase("cannot delete {path}: VM {users} uses it", path=row.path, users=users[0]))
         tx.execute("UPDATE disk_kept SET deleting = 1 WHERE id = ?", (self.disk,))
         operation = operations.start(
             tx,
@@ -265,7 +278,7 @@ class ImportDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         if find_retained_disk_at(tx, self.node, self.path):
-            raise Conflict("disk-brought", f"{self.path} is already in the list of retained disks")
+            raise Conflict("disk-brought", phrase("{path} is already in the list of retained disks", path=self.path))
         pool = find_pool_by_name(tx, self.pool) if self.pool else None
         disk = tx.new_id()
         tx.insert(

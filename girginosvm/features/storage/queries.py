@@ -5,6 +5,7 @@ from typing import Final
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.service import node_names
 from girginosvm.features.storage import records
 from girginosvm.features.storage.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
@@ -114,7 +115,10 @@ def find_disk_id(reader: Reader, text: str) -> str | None:
     rows = reader.load(_ListedDisk, sql, (text, text))
     if len(rows) > 1:
         names = ", ".join(f"{row.id} on {row.node_name}" for row in rows)
-        raise Conflict("disk-ambiguous", f"several nodes have a retained disk {text}; use the ID: {names}")
+        raise Conflict(
+            "disk-ambiguous",
+            phrase("several nodes have a retained disk {value}; use the ID: {names}", value=text, names=names),
+        )
     return rows[0].id if rows else None
 
 

@@ -7,6 +7,7 @@ from functools import partial
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.storage.records import (
@@ -81,7 +82,10 @@ class StorageReconciler:
             return True
         domains = await self._context.host.domains.observe()
         if unknown := [domain.name for domain in domains if domain.power is PowerState.UNKNOWN]:
-            raise HostError("libvirt-timeout", f"no disk is deleted while libvirt does not describe {unknown[0]}")
+            raise HostError(
+                "libvirt-timeout",
+                phrase("no disk is deleted while libvirt does not describe {unknown}", unknown=unknown[0]),
+            )
         users = {os.path.realpath(disk.path): domain for domain in domains for disk in domain.disks if disk.path}
         is_done = True
         for row in rows:
@@ -92,7 +96,10 @@ class StorageReconciler:
                 is_done = False
                 continue
             if user:
-                problem = HostError("disk-taken", f"cannot delete {path}: the unmanaged VM {user.name} uses it")
+                problem = HostError(
+                    "disk-taken",
+                    phrase("cannot delete {path}: the unmanaged VM {user} uses it", path=path, user=user.name),
+                )
             else:
                 try:
                     await self._context.host.volumes.remove(path)

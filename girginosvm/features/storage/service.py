@@ -4,6 +4,7 @@ import msgspec
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.host.pool_paths import pool_kind
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.placement_types import PoolSpace
 from girginosvm.features.storage import legacy
 from girginosvm.features.storage.records import (
@@ -37,7 +38,7 @@ def get_pool(db: Database, pool: str) -> Pool:
     """Return a pool. Raises NotFound ``pool-missing``."""
     row = find_pool(db, pool)
     if row is None:
-        raise NotFound("pool-missing", f"there is no storage pool {pool}")
+        raise NotFound("pool-missing", phrase("there is no storage pool {pool}", pool=pool))
     return row
 
 

@@ -5,10 +5,11 @@ from typing import Annotated
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import Name, field
 from girginosvm.core.host.host_types import DiskSpec, ObservedNic
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
 from girginosvm.features.node import service as nodes
@@ -61,8 +62,8 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         try:
             msgspec.convert(name, Name)
         except msgspec.ValidationError as error:
-            detail = f"{name!r} is not a valid VM name; choose another one with --name"
-            raise Invalid("name-invalid", detail, errors=(FieldError("/name", detail),)) from error
+            detail = phrase("{name} is not a valid VM name; choose another one with --name", name=repr(name))
+            raise Invalid("name-invalid", detail, errors=(field_error("/name", detail),)) from error
         check_name_free(tx, self.project, name)
         generation = max(1, row.generation)  # a domain that this cluster has defined keeps its generation
         insert_vm(
@@ -101,15 +102,17 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         if not matches:
             raise NotFound(
                 "foreign-missing",
-                f"no node has an unmanaged VM with the UUID {self.vm}",
-                hint="girginosvm vm list --foreign shows all unmanaged VMs",
+                phrase("no node has an unmanaged VM with the UUID {vm}", vm=self.vm),
+                hint=phrase("girginosvm vm list --foreign shows all unmanaged VMs"),
             )
         managed = tx.value("SELECT name FROM vm WHERE id = ?", (self.vm,))
         if managed is not None:
-            raise Conflict("vm-exists", f"VM {managed} already has the ID {self.vm}")
+            raise Conflict("vm-exists", phrase("VM {managed} already has the ID {vm}", managed=managed, vm=self.vm))
         if len(matches) > 1:
             names = ", ".join(nodes.get_node(tx, row.node).name for row in matches)
-            detail = f"several nodes have a VM with the UUID {self.vm}: {names}; choose one with --node"
+            detail = phrase(
+                "several nodes have a VM with the UUID {vm}: {names}; choose one with --node", vm=self.vm, names=names
+            )
             raise Conflict("foreign-twice", detail)
         return matches[0]
 
@@ -131,7 +134,9 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         for n, nic in enumerate(msgspec.json.decode(row.nics, type=tuple[ObservedNic, ...])):
             taken = tx.value("SELECT name FROM vm_nic JOIN vm ON vm.id = vm_nic.vm WHERE mac = ?", (nic.mac,))
             if taken is not None:
-                raise Conflict("mac-taken", f"VM {taken} already has the MAC address {nic.mac}")
+                raise Conflict(
+                    "mac-taken", phrase("VM {taken} already has the MAC address {mac}", taken=taken, mac=nic.mac)
+                )
             network, address = self._allocate_address(tx, row, n, nic)
             tx.insert(
                 "vm_nic",

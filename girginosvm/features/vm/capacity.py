@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from girginosvm.core.errors import Conflict, FieldError, Invalid, ResourceExhausted
+from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
 from girginosvm.core.parsing.units import format_size
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.storage import service as storage
@@ -20,9 +21,14 @@ def require_space(tx: Tx, node: str, pool: str, size_bytes: int) -> int:
     space = capacity.nodes.get(node)
     if space is None or space.problem or space.available_bytes < size_bytes:
         free = format_size(max(0, space.available_bytes if space else 0))
-        why = (space.problem if space else "") or f"{format_size(size_bytes)} are needed, {free} are free"
+        why = (space.problem if space else "") or phrase(
+            "{size_bytes} are needed, {free} are free", size_bytes=format_size(size_bytes), free=free
+        )
         name = nodes.node_name(tx, node)
-        raise ResourceExhausted("pool-full", f"storage pool {capacity.name} on {name} can't take the disks: {why}")
+        raise ResourceExhausted(
+            "pool-full",
+            phrase("storage pool {pool} on {name} can't take the disks: {why}", pool=capacity.name, name=name, why=why),
+        )
     return space.available_bytes - size_bytes
 
 
@@ -33,16 +39,29 @@ def require_capacity(tx: Tx, vm: Vm, *, memory_bytes: int, firmware: str) -> Non
     taken_bytes = node.reserve_bytes + load["memory_bytes"] + idle_huge_bytes(tx).get(vm.node, 0)
     free_bytes = max(0, node.memory_bytes - taken_bytes)
     if memory_bytes > free_bytes:
-        detail = f"node {node.name} has {format_size(free_bytes)} of free memory, not {format_size(memory_bytes)}"
-        hint = f"move the VM to another node first: girginosvm vm migrate {vm.name}"
+        detail = phrase(
+            "node {node} has {free_bytes} of free memory, not {memory_bytes}",
+            node=node.name,
+            free_bytes=format_size(free_bytes),
+            memory_bytes=format_size(memory_bytes),
+        )
+        hint = phrase("move the VM to another node first: girginosvm vm migrate {vm}", vm=vm.name)
         raise ResourceExhausted("memory-short", detail, hint=hint)
     if firmware and node.firmwares not in ("", "[]") and firmware not in node.firmwares:
-        raise Conflict("firmware-missing", f"node {node.name} does not have the firmware {firmware}")
+        raise Conflict(
+            "firmware-missing",
+            phrase("node {node} does not have the firmware {firmware}", node=node.name, firmware=firmware),
+        )
 
 
 def require_cpus(tx: Tx, vm: Vm, vcpu: int) -> None:
     """Refuse to give a VM more vCPUs than its host has processors: such a guest is slower, or does not boot."""
     node = nodes.get_node(tx, vm.node)
     if vcpu > max(vm.vcpu, node.cpus):
-        detail = f"node {node.name} has {node.cpus} processors, too few for a VM with {vcpu} vCPUs"
-        raise Invalid("body-invalid", detail, errors=(FieldError("/vcpu", detail),))
+        detail = phrase(
+            "node {node} has {cpus} processors, too few for a VM with {vcpu} vCPUs",
+            node=node.name,
+            cpus=node.cpus,
+            vcpu=vcpu,
+        )
+        raise Invalid("body-invalid", detail, errors=(field_error("/vcpu", detail),))

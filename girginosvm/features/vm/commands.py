@@ -301,28 +301,43 @@ class DestroyVm(Command, frozen=True, kw_only=True):
                 state = report["state"] if report else "unknown"
                 raise Conflict(
                     "vm-running",
-                    f"cannot delete VM {row.name}: its node {node} is unreachable, last known state: {state}",
-                    hint=f"use --force to delete it when {node} is back; if that host is lost for good, remove the "
-                    f"node with its VMs: girginosvm membership remove {node} --lost",
+                    phrase(
+                        "cannot delete VM {name}: its node {node} is unreachable, last known state: {state}",
+                        name=row.name,
+                        node=node,
+                        state=state,
+                    ),
+                    hint=phrase(
+                        "use --force to delete it when {node} is back; if that host is lost for good, remove the node "
+                        "with its VMs: girginosvm membership remove {node} --lost",
+                        node=node,
+                    ),
                 )
             raise Conflict(
                 "vm-running",
-                f"cannot delete VM {row.name}: it is running",
-                hint=f"shut it down first (girginosvm vm stop {row.name}), or use --force to power it off",
+                phrase("cannot delete VM {name}: it is running", name=row.name),
+                hint=phrase(
+                    "shut it down first (girginosvm vm stop {name}), or use --force to power it off", name=row.name
+                ),
             )
         if obstacle := removals.find_obstacle(tx, tx.holdings, "vm", self.vm):
             detail = phrase("cannot delete VM {name}: {reason}", name=row.name, reason=obstacle.reason)
             raise InUse("vm-in-use", detail, hint=obstacle.hint)
         deletion = "purge" if self.purge else "keep"
         if row.deletion == "purge" and not self.purge:
-            raise Conflict("vm-doomed", f"VM {row.name} is already being deleted together with its disks")
+            raise Conflict(
+                "vm-doomed", phrase("VM {name} is already being deleted together with its disks", name=row.name)
+            )
         unmanaged_disk = tx.one("SELECT path FROM vm_disk WHERE vm = ? AND pool = '' ORDER BY n LIMIT 1", (self.vm,))
         if self.purge and unmanaged_disk is not None:
             raise SafetyCheckFailed(
                 "disk-outside-pools",
-                f"cannot delete the disks of VM {row.name}: it was adopted, and {unmanaged_disk['path']} is outside "
-                "all storage pools",
-                hint="delete the VM without --purge, then delete its disk files by hand",
+                phrase(
+                    "cannot delete the disks of VM {name}: it was adopted, and {path} is outside all storage pools",
+                    name=row.name,
+                    path=unmanaged_disk["path"],
+                ),
+                hint=phrase("delete the VM without --purge, then delete its disk files by hand"),
             )
         result = request_change(
             tx, row, "vm.destroy", power="off", stop_mode="force", stop_by_ms=tx.log_time_ms, doomed=deletion

@@ -1,6 +1,7 @@
 """What version 1 of the commands for VMs does differently. Old log entries must give the same rows."""
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.records import Vm
 from girginosvm.state.tx import Tx
 
@@ -18,5 +19,5 @@ def node_to_wait_for(tx: Tx, row: Vm) -> str:
 def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None:
     """Insert an existing disk, unless a VM on any node has that path. Retained disks are not looked at."""
     if tx.one("SELECT 1 FROM vm_disk WHERE path = ?", (path,)):
-        raise Conflict("disk-taken", f"{path} is a disk of another VM")
+        raise Conflict("disk-taken", phrase("{path} is a disk of another VM", path=path))
     tx.insert("vm_disk", vm=vm, n=n, path=path, **columns)

@@ -3,9 +3,10 @@
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.service import OperationStarted, get_kept_vm, get_vm, request_change, skip_reboots
 from girginosvm.state.tx import Tx
 
@@ -69,8 +70,8 @@ class StopVm(Command, frozen=True, kw_only=True):
     def validate(self) -> None:
         """Refuse a deadline without ``force``: nothing would happen when it passes."""
         if self.after_s and not self.force:
-            detail = f"--after {self.after_s} has no effect without --force"
-            raise Invalid("after-without-force", detail, errors=(FieldError("/after_s", detail),))
+            detail = phrase("--after {after_s} has no effect without --force", after_s=self.after_s)
+            raise Invalid("after-without-force", detail, errors=(field_error("/after_s", detail),))
 
     def apply(self, tx: Tx) -> OperationStarted:
         if tx.version > 1:
@@ -107,8 +108,8 @@ class RebootVm(Command, frozen=True, kw_only=True):
         if row.power != "on":
             raise Conflict(
                 "vm-off",
-                f"cannot reboot VM {row.name}: it is off",
-                hint=f"start it: girginosvm vm start {row.name}",
+                phrase("cannot reboot VM {name}: it is off", name=row.name),
+                hint=phrase("start it: girginosvm vm start {name}", name=row.name),
             )
         result = request_change(tx, row, "vm.reboot", reboots=row.reboots + 1, reboot_force=int(self.force))
         code = "vm.reboot-asked.reset" if self.force else "vm.reboot-asked"

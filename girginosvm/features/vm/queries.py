@@ -8,6 +8,7 @@ from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import service as images
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
@@ -248,8 +249,10 @@ def find_id(reader: Reader, text: str) -> str | None:
         names = ", ".join(f"{row['project']}/{name}" for row in rows)
         raise Conflict(
             "vm-ambiguous",
-            f"several projects have a VM named {name}: {names}",
-            hint=f"add the project, as in {rows[0]['project']}/{name}, or use the ID",
+            phrase("several projects have a VM named {name}: {names}", name=name, names=names),
+            hint=phrase(
+                "add the project, as in {project}/{name}, or use the ID", project=rows[0]["project"], name=name
+            ),
         )
     return rows[0]["id"] if rows else None
 
@@ -301,7 +304,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             _ListedVm, f"SELECT * FROM ({_MANAGED}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm)
         )
         if row is None:
-            raise NotFound("vm-missing", f"there is no VM {self.vm}")
+            raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=self.vm))
         details = get_vm(reader, self.vm)
         options, processor = get_options(reader, self.vm), processors.get_settings(reader, self.vm)
         return VmDetail(

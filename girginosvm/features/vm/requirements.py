@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import HostCapabilities
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import capabilities_by_node
 from girginosvm.features.node.messages import PlacementMessage
@@ -58,12 +59,14 @@ def _missing_firmware(host: HostCapabilities, options: VmOptions) -> PlacementMe
 def require_firmware(tx: Tx, node: str, options: VmOptions) -> None:
     """Raise Conflict ``firmware-missing`` if the node lacks Secure Boot or a TPM."""
     if reason := _missing_firmware(capabilities_by_node(tx)[node].host, options):
-        raise Conflict("firmware-missing", f"node {nodes.node_name(tx, node)} {reason.text}")
+        raise Conflict(
+            "firmware-missing", phrase("node {node} {reason}", node=nodes.node_name(tx, node), reason=reason.message)
+        )
 
 
 def require_uefi(firmware: str, options: VmOptions) -> None:
     """Raise Invalid if Secure Boot would be combined with BIOS."""
     if options.secure_boot and firmware != "uefi":
-        detail = "Secure Boot needs the firmware UEFI, but the VM or its image has BIOS"
-        hint = "use an image that boots with UEFI, and --firmware uefi; or use --no-secure-boot"
+        detail = phrase("Secure Boot needs the firmware UEFI, but the VM or its image has BIOS")
+        hint = phrase("use an image that boots with UEFI, and --firmware uefi; or use --no-secure-boot")
         raise Invalid("body-invalid", detail, hint=hint)

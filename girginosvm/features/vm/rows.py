@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import legacy
 from girginosvm.features.vm.records import Disk, Nic, Vm
@@ -30,7 +31,9 @@ _DEFAULTS = {
 def check_name_free(tx: Tx, project: str, name: str) -> None:
     """Raise Conflict ``name-taken`` when the project has a VM of that name."""
     if tx.one("SELECT 1 FROM vm WHERE project = ? AND name = ?", (project, name)):
-        raise Conflict("name-taken", f"project {project} already has a VM named {name}")
+        raise Conflict(
+            "name-taken", phrase("project {project} already has a VM named {name}", project=project, name=name)
+        )
 
 
 def insert_vm(
@@ -55,7 +58,7 @@ def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None
         (path, node),
     )
     if other is not None:
-        raise Conflict("disk-taken", f"{path} is a disk of VM {other['name']}")
+        raise Conflict("disk-taken", phrase("{path} is a disk of VM {name}", path=path, name=other["name"]))
     retained = storage.remove_retained_disk(tx, node, path)
     if retained is not None and not columns["pool"]:
         columns |= {"pool": retained.pool, "size_bytes": retained.size_bytes}

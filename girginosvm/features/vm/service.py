@@ -2,9 +2,10 @@
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, FieldError, Invalid, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
@@ -22,9 +23,9 @@ def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Vm:
     """Return a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
     row = find_vm(tx, vm)
     if row is None:
-        raise NotFound("vm-missing", f"there is no VM {vm}")
+        raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=vm))
     if row.deletion and not allow_deleting:
-        raise Conflict("vm-doomed", f"VM {row.name} is being deleted")
+        raise Conflict("vm-doomed", phrase("VM {name} is being deleted", name=row.name))
     return row
 
 
@@ -63,8 +64,8 @@ def require_not_migrating(tx: Tx, row: Vm) -> None:
     if tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row.id,)):
         raise Conflict(
             "vm-migrating",
-            f"VM {row.name} or its disks are being moved",
-            hint=f"wait until that is done, or cancel: girginosvm vm migrate-cancel {row.name}",
+            phrase("VM {name} or its disks are being moved", name=row.name),
+            hint=phrase("wait until that is done, or cancel: girginosvm vm migrate-cancel {name}", name=row.name),
         )
 
 
@@ -111,8 +112,12 @@ def disk_bytes(disk_gb: int, min_disk_gb: int) -> int:
     Raises Invalid ``disk-too-small`` if the image does not fit. A ``disk_gb`` of 0 means as large as the image needs.
     """
     if disk_gb and disk_gb < min_disk_gb:
-        detail = f"the disk is too small: the image needs at least {min_disk_gb} GiB, not {disk_gb}"
-        raise Invalid("disk-too-small", detail, errors=(FieldError("/disk_gb", detail),))
+        detail = phrase(
+            "the disk is too small: the image needs at least {min_disk_gb} GiB, not {disk_gb}",
+            min_disk_gb=min_disk_gb,
+            disk_gb=disk_gb,
+        )
+        raise Invalid("disk-too-small", detail, errors=(field_error("/disk_gb", detail),))
     return max(disk_gb, min_disk_gb, 1) * GIB
 
 

@@ -14,6 +14,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed, Unavailable
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
@@ -68,7 +69,10 @@ def get_idle_vm(tx: Tx, vm: str) -> Vm:
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
     if node := nodes.unreachable_name(tx, row.node):
-        raise Conflict("node-unheard", f"cannot change VM {row.name} now: its node {node} is unreachable")
+        raise Conflict(
+            "node-unheard",
+            phrase("cannot change VM {name} now: its node {node} is unreachable", name=row.name, node=node),
+        )
     require_no_task(tx, row)
     if busy := tx.value(
         "SELECT kind FROM operation WHERE subject_id = ? AND state = 'running' ORDER BY id LIMIT 1", (vm,)
@@ -84,7 +88,7 @@ def require_no_task(tx: Tx, row: Vm) -> None:
 
 
 def _busy(row: Vm, kind: str) -> Unavailable:
-    detail = f"cannot change VM {row.name} yet: {kind} has not ended"
+    detail = phrase("cannot change VM {name} yet: {kind} has not ended", name=row.name, kind=kind)
     return Unavailable("vm-busy", detail, hint="girginosvm operation list", retry_after_s=2)
 
 
@@ -92,11 +96,11 @@ def get_own_vm(tx: Tx, vm: str) -> Vm:
     """Return a VM whose disks and devices can be changed now: it is idle, exists on its node and was not adopted."""
     row = get_idle_vm(tx, vm)
     if row.adopted:
-        detail = f"VM {row.name} was adopted: girginosvm does not change its disks and devices"
-        raise Conflict("vm-adopted", detail, hint="change it with virsh on its host")
+        detail = phrase("VM {name} was adopted: girginosvm does not change its disks and devices", name=row.name)
+        raise Conflict("vm-adopted", detail, hint=phrase("change it with virsh on its host"))
     if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND generation > 0", (vm,)):
-        hint = f"girginosvm vm show {row.name} says why"
-        raise Conflict("vm-busy", f"VM {row.name} has not been created on its node yet", hint=hint)
+        hint = phrase("girginosvm vm show {name} says why", name=row.name)
+        raise Conflict("vm-busy", phrase("VM {name} has not been created on its node yet", name=row.name), hint=hint)
     return row
 
 
@@ -188,7 +192,7 @@ class ReportTask(Command, frozen=True, kw_only=True):
             "SELECT 1 FROM vm_task t JOIN vm ON vm.id = t.vm WHERE t.vm = ? AND t.created_index = ? AND node = ?",
             (self.vm, self.task, self.node),
         ):
-            raise PreconditionFailed("generation-stale", f"the work on VM {self.vm} has ended already")
+            raise PreconditionFailed("generation-stale", phrase("the work on VM {vm} has ended already", vm=self.vm))
         if self.problem_code:
             cancel_task(tx, self.vm, self.problem_code, self.problem, self.problem_message)
         elif self.result is not None:

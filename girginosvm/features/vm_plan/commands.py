@@ -5,11 +5,12 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, FieldError, Invalid
+from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import Name, field
 from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm_plan.service import DEDICATED_PREFIX, Plan, get_plan
 from girginosvm.state.tx import Tx
 
@@ -51,15 +52,19 @@ class AddPlan(Command, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         if self.name.startswith(DEDICATED_PREFIX) and self.memory_mb * MIB % HUGE_PAGE_BYTES:
-            detail = f"a VDS plan needs whole GiB of memory, for huge pages; {self.memory_mb} MiB is not"
-            raise Invalid("body-invalid", detail, errors=(FieldError("/memory_mb", detail),))
+            detail = phrase(
+                "a VDS plan needs whole GiB of memory, for huge pages; {memory_mb} MiB is not", memory_mb=self.memory_mb
+            )
+            raise Invalid("body-invalid", detail, errors=(field_error("/memory_mb", detail),))
 
     def apply(self, tx: Tx) -> Plan:
         if tx.one("SELECT 1 FROM plan WHERE name = ?", (self.name,)):
-            hint = f"delete it first, which changes no VM: girginosvm plan rm {self.name}"
-            raise Conflict("plan-exists", f"there is already a plan named {self.name}", hint=hint)
+            hint = phrase("delete it first, which changes no VM: girginosvm plan rm {name}", name=self.name)
+            raise Conflict("plan-exists", phrase("there is already a plan named {name}", name=self.name), hint=hint)
         if tx.one("SELECT 1 FROM plan LIMIT 1 OFFSET ?", (MAX_PLANS - 1,)):
-            raise Invalid("body-invalid", f"there are {MAX_PLANS} plans, which is the limit")
+            raise Invalid(
+                "body-invalid", phrase("there are {max_plans} plans, which is the limit", max_plans=MAX_PLANS)
+            )
         tx.insert("plan", created_index=tx.index, **msgspec.structs.asdict(self))
         tx.event("plan.added", "plan", self.name, event_text("plan.added", name=self.name))
         return get_plan(tx, self.name)

@@ -6,9 +6,10 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import FieldError, Invalid, NotFound
+from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.host.host_types import Limits
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.pinning.allocation import Demand
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -44,9 +45,14 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         """Raise Invalid if a request names another size than this plan has. None means that it names no value."""
         for name, value in (("vcpu", vcpu), ("memory_mb", memory_mb)):
             if value not in (None, getattr(self, name)):
-                detail = f"plan {self.name} sets the size: {self.vcpu} vCPUs and {self.memory_mb} MiB of memory"
-                hint = 'choose another plan (girginosvm plan list), or none with --plan ""'
-                raise Invalid("body-invalid", detail, hint=hint, errors=(FieldError(f"/{name}", detail),))
+                detail = phrase(
+                    "plan {name} sets the size: {vcpu} vCPUs and {memory_mb} MiB of memory",
+                    name=self.name,
+                    vcpu=self.vcpu,
+                    memory_mb=self.memory_mb,
+                )
+                hint = phrase('choose another plan (girginosvm plan list), or none with --plan ""')
+                raise Invalid("body-invalid", detail, hint=hint, errors=(field_error(f"/{name}", detail),))
 
 
 def to_plan(row: Row) -> Plan:
@@ -58,5 +64,5 @@ def get_plan(db: Reader | Tx, name: str) -> Plan:
     """Return the plan with this name. Raises NotFound ``plan-missing``."""
     row = db.one("SELECT * FROM plan WHERE name = ?", (name,))
     if row is None:
-        raise NotFound("plan-missing", f"there is no plan {name}")
+        raise NotFound("plan-missing", phrase("there is no plan {name}", name=name))
     return to_plan(row)

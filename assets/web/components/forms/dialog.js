@@ -31,7 +31,7 @@ export function errorBox() {
   return {
     box,
     show(problem) {
-      text.textContent = problem.hint ? `${problem.message} ${problem.hint}` : problem.message;
+      text.textContent = problem.hint ? `${problem.message.replace(/[^.?]$/, "$&.")} ${problem.hint}` : problem.message;
       box.hidden = false;
     },
     clear() {

@@ -18,6 +18,7 @@ import msgspec
 from girginosvm.core.errors import Problem, Unavailable
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
@@ -332,7 +333,9 @@ class VmReconciler:
             return True
         reason = await self._context.check_ownership(self._local_state(vm).was_running)
         if reason:
-            raise Unavailable("start-unsure", f"cannot start VM {vm.name}: {reason}", retry_after_s=10)
+            raise Unavailable(
+                "start-unsure", phrase("cannot start VM {vm}: {reason}", vm=vm.name, reason=reason), retry_after_s=10
+            )
         return await self._is_current(vm) and not self._context.host_shutdown.has_begun()
 
     async def _is_still_requested(self, vm: DesiredVm) -> bool:
@@ -341,7 +344,7 @@ class VmReconciler:
         may lack requests."""
         reason = await self._context.check_ownership(True)
         if reason:
-            detail = f"cannot carry out the request for VM {vm.name}: {reason}"
+            detail = phrase("cannot carry out the request for VM {vm}: {reason}", vm=vm.name, reason=reason)
             raise Unavailable("start-unsure", detail, retry_after_s=10)
         return await self._is_current(vm)
 

@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotSpec
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
@@ -41,10 +42,12 @@ class StepExecutor:
             await self._create_volume(step.disk)
             return
         if isinstance(step, plans.VolumeMissing):
-            detail = f"the disk {step.path} is missing; the VM cannot start until it is back"
+            detail = phrase("the disk {path} is missing; the VM cannot start until it is back", path=step.path)
             raise HostError("volume-lost", detail)
         if isinstance(step, plans.FullDisk):
-            detail = f"the VM is paused because {step.path} is full; it resumes when there is free space"
+            detail = phrase(
+                "the VM is paused because {path} is full; it resumes when there is free space", path=step.path
+            )
             raise HostError("disk-full", detail)
         await self._run_libvirt_step(vm, step)
 

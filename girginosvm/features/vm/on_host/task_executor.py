@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from girginosvm.core.errors import HostError, InternalError, Problem
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
@@ -31,8 +32,11 @@ class TaskContext(NamedTuple):
         def has_image(reader: Reader) -> bool:
             row = reader.one("SELECT * FROM image_copy WHERE image = ? AND node = ?", (image, self.node.node))
             if row is None or (row["state"] != "ready" and row["problem"]):
-                reason = row["problem"] if row else "it was deleted"
-                raise HostError("image-fetch", f"node {self.node.node_name} cannot get the image: {reason}")
+                reason = row["problem"] if row else phrase("it was deleted")
+                raise HostError(
+                    "image-fetch",
+                    phrase("node {node} cannot get the image: {reason}", node=self.node.node_name, reason=reason),
+                )
             return bool(row["state"] == "ready")
 
         await wait_until(partial(self.node.read, has_image))

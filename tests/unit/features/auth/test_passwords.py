@@ -52,7 +52,7 @@ def test_common_password_is_refused(password: str) -> None:
 @pytest.mark.parametrize("password", ["ada@example.org", "Ada@Example.org1", "ada.lovelace", "1.ada.lovelace.2026"])
 def test_email_address_is_refused_as_password(password: str) -> None:
     email = "ada@example.org" if "@" in password else "ada.lovelace@example.org"
-    assert passwords.weakness(password, email) == "it is the user's own e-mail address"
+    assert str(passwords.weakness(password, email)) == "it is the user's own e-mail address"
     assert passwords.weakness(password, "bob@example.org") == ""
 
 

@@ -62,7 +62,7 @@ ALL_KINDS = (
 def test_golden_reasons_name_the_failed_filter_of_each_node() -> None:
     decision = choose_node(request(group="db"), ALL_KINDS)
     assert decision.node == "id-good"
-    assert explain(decision.candidates).split("; ") == [
+    assert explain(decision.candidates).text.split("; ") == [
         "node good is the best of 2 suitable nodes: VMs of anti-affinity group db on it: 0, 33 % of its memory is "
         "provisioned, this VM included",
         "node wide is suitable, too: VMs of anti-affinity group db in failure domain rack1: 0, 40 % of its memory "

@@ -92,9 +92,14 @@ export async function request(path, { method = "GET", extraHeaders = {}, body, s
   return answer;
 }
 
+// An error inside an answer: the problem of an operation, or the cause in an event or a step.
+const HAS_ERROR_MESSAGE = /"detail_said":\s*\{|"why":\s*\[/;
+
 /** The JSON body of a GET request. */
 export async function get(path, signal) {
-  return (await request(path, { signal })).json();
+  const text = await (await request(path, { signal })).text();
+  if (HAS_ERROR_MESSAGE.test(text)) await loadErrorTexts();
+  return JSON.parse(text);
 }
 
 /** A reason as the event log stores it: one line, 200 characters at most. */

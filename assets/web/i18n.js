@@ -5,6 +5,7 @@ const CATALOGUES = { en: ["en"], tr: ["tr", "tr_messages", "tr_problems"] };
 // The details and hints of errors are many, so they are loaded with the first error.
 const ERROR_CATALOGUES = { tr: "tr_errors" };
 const errorTexts = {};
+let hasErrors = false;
 const PLACEHOLDER = /\{(\w+)\}/g;
 const STORAGE_KEY = "girginosvm.language";
 let current = readLanguage();
@@ -18,6 +19,7 @@ async function loadCatalogue(name) {
 
 /** Load the translations of errors. If that fails, errors are shown in English. */
 export async function loadErrorTexts() {
+  hasErrors = true;
   const name = current;
   if (!ERROR_CATALOGUES[name] || errorTexts[name]) return;
   const module = await import(`./i18n/${ERROR_CATALOGUES[name]}.js`).catch(() => null);
@@ -42,6 +44,7 @@ export const language = () => current;
 export async function setLanguage(name) {
   catalogue = await loadCatalogue(name);
   current = name;
+  if (hasErrors) await loadErrorTexts();
   document.documentElement.lang = current;
   try {
     localStorage.setItem(STORAGE_KEY, current);

@@ -97,6 +97,13 @@ def test_values_inside_events_are_turkish(open_page: Any, replace_rows: Any) -> 
             expect(page.locator("main")).to_contain_text(text)
 
 
+def test_error_inside_event_is_turkish(open_page: Any, replace_rows: Any) -> None:
+    cause = Message("the image was deleted")
+    replace_rows("events", [event_row(1, Message("event.vm.problem", {"name": "web01", "why": [cause]}))])
+    page = open_page("#/events", locale="tr-TR")
+    expect(page.locator("tr[data-id]")).to_contain_text("imaj silindi")
+
+
 def test_acceleration_reason_and_field_errors_are_turkish(open_page: Any) -> None:
     page = open_page("#/nodes/n1", locale="tr-TR")
     expect(page.locator("main")).to_contain_text("KVM çalışıyor: sınama sanal makinesi 212 ms sürdü.")

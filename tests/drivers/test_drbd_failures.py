@@ -1,0 +1,100 @@
+"""What real DRBD does when pools are full, or hosts disconnect or lose power. Failover has to allow for it."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from tests.drivers.drbd_hosts import BLOCK, DrbdReplicaHosts
+from tests.support.lab.kernel_host import KernelHosts
+
+pytestmark = [pytest.mark.lab, pytest.mark.soak]
+
+MOUNT = "mkdir -p /srv/disks; mount {} /srv/disks"
+LOAD_MODULES = "modprobe loop; modprobe drbd usermode_helper=disabled"  # the driver's limit is too short on a busy host
+FILL = "cd /srv/disks; for size in 16M 1M 64K 4K; do while fallocate -l $size $(mktemp fill.XXXXXX); do :; done; done"
+
+
+@pytest.fixture(scope="module")
+def hosts() -> Iterator[DrbdReplicaHosts]:
+    """Each pool is a file system of 96 MiB. That of the second host is on a device whose flushes can be delayed."""
+    with KernelHosts(2, memory_mib=384) as machines:
+        pair = DrbdReplicaHosts(machines)
+        shell(pair.second, "modprobe dm-delay; dmsetup create --noudevsync pool --table '0 262144 linear /dev/vdb 0'")
+        shell(pair.second, "dmsetup mknodes")
+        for host, device in ((pair.first, "/dev/vdb"), (pair.second, "/dev/mapper/pool")):
+            shell(host, f"mke2fs -q -t ext4 -b 4096 -m 0 {device} 96M; {MOUNT.format(device)}; {LOAD_MODULES}")
+        yield pair
+
+
+def shell(host, command, *, check=True):
+    return host.machine.run("sh", "-ec", command, check=check, timeout=180)
+
+
+def write(host, spec, mib, text):
+    """Write a block at an offset, and flush it. Returns whether that was acknowledged."""
+    options = f"of=/dev/drbd{spec.disks[0].minor} bs={BLOCK} seek={mib * 256} oflag=direct conv=sync,fsync,nocreat"
+    return not shell(host, f"printf {text} | dd {options}", check=False).returncode
+
+
+def read(host, spec, mib):
+    options = f"if=/dev/drbd{spec.disks[0].minor} bs={BLOCK} skip={mib * 256} count=1 iflag=direct"
+    return shell(host, f"dd {options} | tr -d '\\0'").stdout
+
+
+async def create_protected_disk(hosts):
+    """Return the id of its VM and the specs of both hosts. Only its first block is allocated."""
+    specs = await hosts.create(str(uuid.uuid4()))
+    vm = specs[0].vm
+    await asyncio.gather(hosts.first.replicas.ensure(specs[0]), hosts.second.replicas.ensure(specs[1]))
+    await hosts.first.wait_for(vm, lambda replica: replica.is_connected, "the connection")
+    await hosts.first.replicas.skip_first_sync(vm)
+    await hosts.first.wait_for(vm, lambda replica: replica.is_in_sync, "equal copies")
+    await hosts.first.replicas.promote(vm)
+    await hosts.first.replicas.set_fencing(vm, enabled=True)
+    assert write(hosts.first, specs[0], 0, "old")
+    return vm, specs
+
+
+async def test_copies_that_full_pools_have_detached_return_with_their_data_only_when_attached_again(hosts):
+    vm, specs = await create_protected_disk(hosts)
+    shell(hosts.second, FILL, check=False)
+    assert write(hosts.first, specs[0], 4, "one-copy")
+    await hosts.second.wait_for(vm, lambda replica: replica.disk == "missing", "the detach of the second copy")
+    await hosts.first.replicas.set_fencing(vm, enabled=False)
+    shell(hosts.first, FILL, check=False)
+    assert not write(hosts.first, specs[0], 8, "no-copy")
+    for host in (hosts.first, hosts.second):
+        shell(host, "rm /srv/disks/fill.*")
+    await hosts.first.wait_for(vm, lambda replica: replica.disk == "missing", "the detach of the first copy")
+    assert not write(hosts.first, specs[0], 8, "with-space")
+    await asyncio.gather(hosts.first.replicas.ensure(specs[0]), hosts.second.replicas.ensure(specs[1]))
+    await hosts.first.wait_for(vm, lambda replica: replica.is_in_sync, "equal copies")
+    assert read(hosts.first, specs[0], 4) == "one-copy"
+
+
+async def test_disconnect_on_the_host_of_a_protected_vm_outdates_the_standby_copy(hosts):
+    vm, _ = await create_protected_disk(hosts)
+    shell(hosts.first, f"drbdadm -c /run/girginosvm/drbd/{vm}.conf disconnect {vm}")
+    await hosts.second.wait_for(vm, lambda replica: replica.disk == "outdated", "the outdated copy")
+
+
+async def test_standby_copy_is_up_to_date_without_a_flushed_write_after_both_hosts_lose_power(hosts):
+    """DRBD acknowledges a flush before the other node has completed it. This is the last test: a host stays off."""
+    vm, specs = await create_protected_disk(hosts)
+    shell(hosts.second, "sync")
+    table = "0 262144 delay /dev/vdb 0 0 /dev/vdb 0 0 /dev/vdb 0 30000"  # read, write, and flush with a delay in ms
+    shell(hosts.second, f"dmsetup reload pool --table '{table}'; dmsetup resume --noudevsync pool")
+    assert write(hosts.first, specs[0], 4, "acknowledged")
+    assert (await hosts.first.observe(vm)).is_in_sync
+    for host in (hosts.second, hosts.first):
+        host.machine.power_off()
+    await hosts.second.start()
+    shell(hosts.second, f"{MOUNT.format('/dev/vdb')}; {LOAD_MODULES}")
+    await hosts.second.replicas.ensure(specs[1])
+    assert (await hosts.second.observe(vm)).disk == "up-to-date"
+    await hosts.second.replicas.promote(vm)
+    assert (read(hosts.second, specs[1], 0), read(hosts.second, specs[1], 4)) == ("old", "")

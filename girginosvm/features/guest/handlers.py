@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.access import Actor
+from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.features.context import NodeContext
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
@@ -46,7 +47,11 @@ async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
     disk = replace(work.vm.disk(0), path=path, size_bytes=task.size_bytes, base=base, base_format=task.image_format)
     await work.node.host.volumes.remove(path)  # a rebuild that has failed may have left a disk from another image
     await work.steps.run(work.vm, plans.EnsureVolume(disk))
-    await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
+    try:
+        await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
+    except HostError:
+        await work.node.host.volumes.remove(path)  # no list has it before the task is complete
+        raise
 
 
 async def _reset_network(work: TaskContext, task: ResetNetworkTask) -> TaskResult | None:

@@ -167,7 +167,6 @@ async def test_past_load_is_deleted_with_its_vm(harness):
     assert (await do(harness, DestroyVm(vm=vm, force=True)), path.exists()) == ("done", False)
 
 
-@pytest.mark.xfail(reason="the new disk of a failed rebuild stays on the host, in no list", raises=AssertionError)
 async def test_rebuild_that_fails_at_the_power_off_leaves_no_volume(harness):
     vm = await running(harness, "web")
     harness.host.state.fail("domains.power_off", "libvirt-refused", "Failed to terminate process")

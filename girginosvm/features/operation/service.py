@@ -160,6 +160,14 @@ def attribute_events(tx: Tx, subject_id: str, generation: int) -> None:
         requesters.attribute_events(tx, operation)
 
 
+def attribute_events_to_last(tx: Tx, subject_id: str, kind: str) -> None:
+    """Let the events of this report about an object name the user of its newest operation of a kind, even if that has
+    failed. This is for work that a node goes on with after an error."""
+    sql = "SELECT id FROM operation WHERE subject_id = ? AND kind = ? ORDER BY created_index DESC, id LIMIT 1"
+    if operation := tx.value(sql, (subject_id, kind)):
+        requesters.attribute_events(tx, operation)
+
+
 def finish(
     tx: Tx,
     subject_id: str,

@@ -134,6 +134,7 @@ class ReportVm(
         for disk in disks_of(tx, vm.id) if keeps_disks else ():
             if disk.path not in replicated and disk.n not in self.disks_never_created:
                 retain_disk(tx, vm, disk)
+        operations.attribute_events_to_last(tx, vm.id, "vm.destroy")
         operations.finish(tx, vm.id, self.observed_generation)
         operations.fail_parts(tx, vm.id)
         removals.delete(tx, "vm", vm.id)

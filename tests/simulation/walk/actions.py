@@ -1,4 +1,7 @@
-"""The actions that the walk draws from: for each one its weight, and a function that chooses its fields."""
+"""The actions that the walk draws from: for each one its weight, and a function that chooses its fields.
+
+The argument ``c`` of these functions is the walk's ``Choices``. They raise NoChoice if the action is not possible now.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +15,12 @@ from tests.simulation.walk.choices import (
     runs,
 )
 
-MAX_VMS = 6
+_MAX_VMS = 6
 _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
+_EITHER = (False, True)
+# The work goes on after `operation fail`. For these, the lists still show whether it has ended.
+_SHORT_OPERATIONS = ("vm.create", "vm.start", "vm.stop", "vm.reboot", "firewall.set")
 _RULES = [{"protocol": "tcp", "ports": "22"}]
-_DRIVER_METHODS = (
-    *(f"domains.{name}" for name in ("define", "start", "shutdown", "power_off", "undefine")),
-    *(f"snapshots.{name}" for name in ("create", "revert", "delete", "export", "send")),
-    *(f"migrations.{name}" for name in ("prepare_target", "send", "copy_disks", "discard")),
-    *("volumes.ensure", "volumes.remove", "devices.update", "devices.grow_disk", "seeds.ensure", "images.receive"),
-    *("replicas.ensure", "replicas.promote", "replicas.remove"),
-)
 
 
 def _of_vm(*conditions, **options):
@@ -38,7 +37,7 @@ def _nothing(c):
 
 
 def _create_vm(c):
-    c.at_most(MAX_VMS, "ListVms")
+    c.at_most(_MAX_VMS, "ListVms")
     fields = {"name": c.name("vm"), "image": c.image(), "network": c.network(), "pool": c.pool()}
     if c.chance(0.15):
         fields["plan"] = c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name
@@ -87,7 +86,7 @@ def _of_snapshot(c):
 
 
 def _clone_vm(c):
-    c.at_most(MAX_VMS, "ListVms")
+    c.at_most(_MAX_VMS, "ListVms")
     vm = c.suitable_vm(can_have_snapshots)
     return {"vm": vm.name, "name": c.name("vm"), "snapshot": c.one("", *c.snapshots(vm)), "start": c.chance(0.8)}
 
@@ -188,12 +187,8 @@ def _upload_image(c):
 
 
 def _driver_call(c):
-    return {"node": c.node(), "method": c.one(*_DRIVER_METHODS)}
+    return {"node": c.node(), "call": c.one(1, 1, 2, 2, 3, 4, 6)}
 
-
-_EITHER = (False, True)
-# The work goes on after `operation fail`. For these, the lists still show whether it has ended.
-_SHORT_OPERATIONS = ("vm.create", "vm.start", "vm.stop", "vm.reboot", "firewall.set")
 
 # An action that is rarely possible has a high weight, so that it is taken when it is.
 COMMANDS = {
@@ -275,11 +270,11 @@ COMMANDS = {
 INCIDENTS = {
     "guests_write": (10, _nothing),
     "crash_agent": (6, lambda c: {"node": c.node()}),
-    "crash_agent_after": (6, _driver_call),
-    "fail_driver": (6, _driver_call),
+    "crash_agent_after": (12, _driver_call),
+    "fail_driver": (12, _driver_call),
     "cut_power": (5, _cut_power),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
     "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),
-    "define_unmanaged_vm": (0.5, lambda c: c.at_most(MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),
+    "define_unmanaged_vm": (0.5, lambda c: c.at_most(_MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),
     "upload_image": (2, _upload_image),
 }

@@ -11,7 +11,16 @@ from girginosvm.core.access import Actor, Role
 # What nodes observe or decide by themselves, and what the walk does in their name. All other events need a user.
 _EVENTS_OF_NODES = {
     *("cluster.founded", "cluster.level-raised", "membership.token-created", "membership.admitted"),
-    *("membership.joined", "node.added", "node.away", "node.back", "network.added", "pool.added"),
+    *(
+        "membership.joined",
+        "node.added",
+        "node.away",
+        "node.back",
+        "network.added",
+        "network.problem",
+        "vm.firewall-failed",
+        "pool.added",
+    ),
     *("image.ready", "image.copied", "image.problem", "vm.brought"),
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),

@@ -49,7 +49,7 @@ class Cluster:
         self.engine.on_change = self._notify
         self.keyring = Keyring(world.random_bytes(32), random_source=world)
         self._executors, self._answers = {}, {}
-        self._leader = Process(self._report_reachability())
+        self.leader = Process(self._report_reachability())
         world.clusters.append(self)
 
     @classmethod
@@ -101,8 +101,8 @@ class Cluster:
         return [self.query("ShowVm", vm=vm.id) for vm in self.list("ListVms")]
 
     def close(self):
-        if self._leader.is_alive:
-            self._leader.kill()
+        if self.leader.is_alive:
+            self.leader.kill()
             self.engine.close()
 
     def _create_executor(self, node):
@@ -138,7 +138,8 @@ class Cluster:
         unreachable = set()
         while True:
             await asyncio.sleep(1)
-            for node in self.nodes:
+            reported = {node.id for node in self.list("ListNodes")}
+            for node in (node for node in self.nodes if node.id in reported):
                 is_away = not node.is_on and (self._world.now_s - node.off_since_s) * 1000 >= UNREACHABLE_AFTER_MS
                 if is_away != (node in unreachable):
                     unreachable ^= {node}

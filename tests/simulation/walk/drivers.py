@@ -18,29 +18,29 @@ from girginosvm.hypervisor.fake.vm_drivers import FakeSnapshots
 from tests.simulation.failover.simulated_drivers import MemoryState
 from tests.simulation.walk.loop import require_alive
 
-_READS = ("observe", "facts", "uses", "problem", "ensure_pool", "renew")
+_READS = ("observe", "facts", "uses", "problem", "addresses", "sizes")
+_REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
 _COPIES = ("send", "copy_disks", "export", "receive")
 
 
 class HostState(MemoryState):
-    """The next call of each method in ``failing`` fails, and that of each method in ``fatal`` calls ``kill_agent``."""
+    """Counts the calls that change the host. Those whose number is in ``failing`` fail without an effect, and after
+    those in ``fatal`` the agent is killed."""
 
     def __init__(self, path, random, kill_agent):
         super().__init__()
         self.path, self._random, self._kill_agent = path, random, kill_agent
-        self.failing, self.fatal = set(), set()
+        self.calls, self.failing, self.fatal = 0, set(), set()
 
     async def apply_faults(self, method):
         require_alive()
-        if not method.endswith(_READS):
-            await asyncio.sleep(
-                self._random.uniform(0.2, 2) if method.endswith(_COPIES) else self._random.random() / 10
-            )
-        if method in self.fatal:
-            self.fatal.remove(method)
-            asyncio.get_running_loop().call_soon(self._kill_agent)  # the call still has its effect
-        if method in self.failing:
-            self.failing.remove(method)
+        if method.endswith(_READS) or method.startswith(_REPEATED):
+            return
+        await asyncio.sleep(self._random.uniform(0.2, 2) if method.endswith(_COPIES) else self._random.random() / 10)
+        self.calls += 1
+        if self.calls in self.fatal:
+            asyncio.get_running_loop().call_soon(self._kill_agent)
+        if self.calls in self.failing:
             raise HostError("program-failed", f"{method} has failed")
 
 

@@ -21,13 +21,16 @@ async def crash_agent(run, node):
     run.cluster.node(node).crash_agent()
 
 
-async def crash_agent_after(run, node, method):
-    """Kill the agent after its next call of a driver method."""
-    run.cluster.node(node).host.state.fatal.add(method)
+async def crash_agent_after(run, node, call):
+    """Kill the agent after it has changed its host that many more times."""
+    state = run.cluster.node(node).host.state
+    state.fatal.add(state.calls + call)
 
 
-async def fail_driver(run, node, method):
-    run.cluster.node(node).host.state.failing.add(method)
+async def fail_driver(run, node, call):
+    """Let one of the next changes of a host fail; 1 is the next one."""
+    state = run.cluster.node(node).host.state
+    state.failing.add(state.calls + call)
 
 
 async def cut_power(run, node, seconds):

@@ -20,15 +20,15 @@ LEFT_OUT = {
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},
     "it changes no VM, only where a new one is placed or which address it gets": {
-        *("SetDomain", "ReserveAddress", "ReleaseAddress"),
+        "SetDomain",
+        "ReserveAddress",
+        "ReleaseAddress",
     },
     "it guards the gateway of a network, and changes no VM": {"arpguard"},
     "it asks each host over HTTP": {"SyncAddresses", "RepairAddresses", "CompareAddresses"},
     "it asks a mirror, and then sends RecordImage": {"PullImage"},
     "it is AddNetwork for several networks": {"ImportNetworks"},
     "PrepareVm enters the log as this command": {"CreateReplicas"},
-    "a node sends it only if its bridge fails or its settings differ, which the walk does not cause": {
-        *("ReportNetwork", "ReportHaSettings"),
-    },
-    "a node sends it only after it was away for minutes, which is rare in the walk": {"ExpireRequest"},
+    "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},
+    "nodes send it in the walk, but too rarely to require it": {"ReportNetwork", "ExpireRequest"},
 }

@@ -140,6 +140,6 @@ class Run:
             if line.get("code") in ("bug", "internal-error") or line["event"] == "membership.not-brought":
                 yield f"errors: {line['event']}: {line['detail']}"
                 break
-        for node in self.cluster.nodes:
-            if node.agent and node.agent.main.done():
-                yield f"errors: the agent of {node.name} has ended: {node.agent.main.exception()!r}"
+        for process in (self.cluster.leader, *(node.agent for node in self.cluster.nodes)):
+            if process and process.main.done():
+                yield f"errors: a process has ended: {process.main.exception()!r}"

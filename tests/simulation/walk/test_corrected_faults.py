@@ -1,5 +1,7 @@
 """The shortest sequences of faults that the walk has found, and that are corrected."""
 
+import pytest
+
 from tests.simulation.walk.sequences import run_sequence, step
 
 
@@ -12,5 +14,27 @@ def test_join_brings_schedule():
         await step(run, "join_host")
         schedules = run.cluster.list("ListSchedules", vm=run.find_vm("db").id)
         assert [(schedule.action, schedule.cron) for schedule in schedules] == [("reboot", "0 3 * * *")]
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("call", range(1, 7))
+def test_rebuild_leaves_no_volume_whichever_call_fails(call):
+    async def sequence(run):
+        await run.do("fail_driver", node="h1", call=call)
+        assert await run.do("RebuildVm", vm="web", confirm=True) == ""
+        await run.do("wait", seconds=3)
+
+    run_sequence(sequence)
+
+
+def test_deletion_that_succeeds_at_the_second_attempt_names_its_user():
+    async def sequence(run):
+        await run.do("fail_driver", node="h1", call=2)
+        await run.do("DestroyVm", vm="web", force=True, purge=True)
+        await step(run, "wait", seconds=3)
+        (operation,) = run.cluster.list("ListOperations", filter="kind=vm.destroy")
+        (event,) = run.cluster.list("ListEvents", filter="kind=vm.destroyed")
+        assert (operation.state, event.actor) == ("failed", operation.actor)
 
     run_sequence(sequence)

@@ -49,6 +49,7 @@ class Walk:
 
     async def _step(self):
         await self._act()
+        await self.run.do("wait", seconds=self._choices.one(0.1, 1, 3))  # the faults end only after this
         await self.run.settle()
 
     async def _act(self):

@@ -1,6 +1,6 @@
 // The result of one action for each of several VMs.
 import { get } from "../http.js";
-import { errorText, loadErrorTexts, number, t } from "../i18n.js";
+import { errorText, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf, watch, watchStream } from "../store.js";
 import { h, shape } from "./dom.js";
@@ -64,7 +64,6 @@ export function resultList(label) {
       timer = 0;
       const request = (lastRequest += 1);
       const answer = await get(`/v1/operations/${encodeURIComponent(batch)}/results`).catch((problem) => problem);
-      if (answer.items?.some((result) => result.refusal)) await loadErrorTexts();
       if (request !== lastRequest) return;
       if (answer instanceof Error) return error.show(answer);
       error.clear();

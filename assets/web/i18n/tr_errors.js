@@ -346,7 +346,7 @@ export default {
   "the secret of the connection was not created before the command was proposed": "komut önerilmeden önce bağlantının gizli değeri oluşturulmadı",
   "cannot replicate VM {name}: after a failover it would lack the keys in its TPM": "{name} sanal makinesi çoğaltılamıyor: yük devretmeden sonra TPM'sindeki anahtarlar eksik kalırdı",
   "VM {name} is on node {other_name}; the second copy needs another node": "{name} sanal makinesi {other_name} düğümünde; ikinci kopya için başka bir düğüm gerekiyor",
-  "{hint_message}; or add --failover-only, if the VM need not migrate while it runs": "{hint_message}; ya da sanal makinenin çalışırken taşınması gerekmiyorsa --failover-only ekleyin",
+  "{hint}; or add --failover-only, if the VM need not migrate while it runs": "{hint}; ya da sanal makinenin çalışırken taşınması gerekmiyorsa --failover-only ekleyin",
   "the disks of VM {name} are not replicated": "{name} sanal makinesinin diskleri çoğaltılmıyor",
   "VM {name} stays on node {node}, which is online": "{name} sanal makinesi, çevrimiçi olan {node} düğümünde kalıyor",
   "if its host has just failed, wait until girginosvm node list shows it as unreachable; to move the VM while it runs: girginosvm vm migrate {name}": "sunucusu az önce arızalandıysa girginosvm node list onu erişilemiyor olarak gösterene kadar bekleyin; sanal makineyi çalışırken taşımak için: girginosvm vm migrate {name}",

@@ -118,8 +118,8 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             if conflict.code != "cpu-incompatible" or self.failover_only:
                 raise
             hint = phrase(
-                "{hint_message}; or add --failover-only, if the VM need not migrate while it runs",
-                hint_message=conflict.hint_message or conflict.hint,
+                "{hint}; or add --failover-only, if the VM need not migrate while it runs",
+                hint=conflict.hint_message or conflict.hint,
             )
             raise Conflict("cpu-incompatible", conflict.cause, hint=hint) from conflict
 

@@ -4,7 +4,7 @@ import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { get } from "../../http.js";
-import { errorText, loadErrorTexts, number, t } from "../../i18n.js";
+import { errorText, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { stream } from "../../store.js";
 
@@ -94,7 +94,6 @@ export function installations({ retry, showUnavailable }) {
     clearTimeout(timer);
     // While the node restarts its services, the last known state stays.
     const answer = await get("/v1/installations").catch(() => null);
-    if (answer?.unavailable || answer?.items.some(({ problem }) => problem)) await loadErrorTexts();
     if (hasEnded) return;
     if (answer) {
       draw(answer.items);

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.lab_host import LabHost
-from tests.support.lab.lab_node import NETWORK_OPTIONS, CommandError, LabNode
+from tests.support.lab.lab_node import NETWORK_OPTIONS, LabNode
 from tests.support.lab.namespaces import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
-NAMES = ("a", "b", "c", "d")  # as many as the calls to libvirt that all VMs of a node share
+NAMES = ("a", "b", "c", "d")  # enough to hold all calls to libvirt that the VMs of a node share
 # It answers only guest-sync, which libvirt sends before each question.
 SILENT_AGENT = r"""#!/bin/sh
 killall qemu-ga; sleep 1
@@ -48,7 +48,6 @@ def node(host: LabHost, tiny: Path, tmp_path: Path) -> LabNode:
     return node
 
 
-@pytest.mark.xfail(reason="each question to a guest agent holds a shared call without a limit", raises=CommandError)
 def test_vm_starts_after_silent_agents_were_asked_for_their_addresses(node: LabNode) -> None:
     node("ipam", "sync")
     node("vm", "start", "other", "--timeout", "75", timeout=150)  # longer than each of libvirt's own limits

@@ -1,4 +1,4 @@
-"""The list of all features. A new one is added here, and only here; everything else comes from its manifest."""
+"""The list of all features. A new one is added here; everything else is made from its manifest."""
 
 from importlib import import_module
 from typing import Final

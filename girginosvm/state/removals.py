@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.holdings import KINDS, Block, Call, Delete, Follow, Holding, Kind, Rule
 from girginosvm.core.texts.messages import Message
-from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -22,11 +22,17 @@ class Obstacle(NamedTuple):
 
 
 def find_obstacle(db: Reader | Tx, holdings: Iterable[Holding], kind: Kind, object_id: str) -> Obstacle | None:
-    """Return the first reason for which an object cannot be removed, or None."""
-    for table, rule in _rules(db, holdings, kind):
-        if isinstance(rule, Block) and (obstacle := check(db, table, rule, _condition(rule, kind), object_id)):
-            return obstacle
-    return None
+    """Return all reasons for which an object cannot be removed, with the first hint, or None.
+
+    They are named at once, so that no user deletes data for one of them and only then learns of the next.
+    """
+    blocks = [(table, rule) for table, rule in _rules(db, holdings, kind) if isinstance(rule, Block)]
+    found = [check(db, table, rule, _condition(rule, kind), object_id) for table, rule in blocks]
+    obstacles = [obstacle for obstacle in found if obstacle is not None]
+    if not obstacles:
+        return None
+    hints = (obstacle.hint for obstacle in obstacles if obstacle.hint)
+    return Obstacle(clauses(obstacle.reason for obstacle in obstacles), next(hints, ""))
 
 
 def check(db: Reader | Tx, table: str, rule: Block, condition: str, object_id: str) -> Obstacle | None:

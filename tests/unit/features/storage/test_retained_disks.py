@@ -154,8 +154,10 @@ def test_image_counts_its_vms_and_retained_disks(engine: Engine) -> None:
     assert (listed.vms, listed.retained_disks) == (1, 1)
     assert ShowImage(image=image).fetch(engine.reader) == listed
     assert ListImages(filter="vms=0").fetch(engine.reader).items == []
-    with pytest.raises(InUse):
+    with pytest.raises(InUse) as refusal:
         engine.run(RemoveImage(image=image))
+    assert "retained" in refusal.value.detail
+    assert "the disks of these VMs are linked clones of it" in refusal.value.detail
 
 
 def test_pool_shows_available_space_by_node(engine: Engine) -> None:

@@ -50,6 +50,7 @@ class Request(NamedTuple):
 
 class Audit:
     def __init__(self):
+        self.kinds = set()  # of all events so far
         self._numbers = itertools.count(1)
         self._requests = {}  # by the name of the user
         self._must_be_logged = []
@@ -71,6 +72,7 @@ class Audit:
         violations = []
         for event in cluster.list("ListEvents", filter=f"index>{self._checked_index[cluster]}", sort="index"):
             self._checked_index[cluster] = event.index
+            self.kinds.add(event.kind)
             violations += self._check(event)
         violations += [
             f"{each.command} of {each.user.name} has no event" for each in self._must_be_logged if not each.events

@@ -33,7 +33,7 @@ class Run:
     def __init__(self, world, cluster):
         self.world, self.markers, self.history = world, Markers(), []
         self.cluster = self._main_cluster = cluster
-        self._audit = Audit()
+        self.audit = Audit()
         self._violations = []
         self._started = []  # the operations since the last check, each with its command and its line of the history
 
@@ -98,7 +98,7 @@ class Run:
 
     async def _request(self, name, fields):
         """Returns the id of the command's operation, if it has started one."""
-        command, request = msgspec.convert(fields, REGISTRY.commands[name]), self._audit.new_request(name)
+        command, request = msgspec.convert(fields, REGISTRY.commands[name]), self.audit.new_request(name)
         vms = {vm.id: vm for vm in map(self.find_vm, fields.get("vms", [fields.get("vm")])) if vm}
         retained_disks = self.cluster.list("ListDisks")
         answer = await self.cluster.execute(command, request.user, reason=request.reason)
@@ -109,7 +109,7 @@ class Run:
         for vm in vms.values():
             self.markers.note(name, fields, vm, request, clone=result.get("vm"))
         if result.get("operation") and result.get("accepted") != 0:
-            self._audit.expect_event(request)
+            self.audit.expect_event(request)
         if name == "ForgetDisk":
             incidents.take_disk_away(self.cluster, next(disk for disk in retained_disks if disk.id == fields["disk"]))
         elif name == "RemoveMember":
@@ -127,7 +127,7 @@ class Run:
         return invariants.find_violations(self.cluster)
 
     def _read_results(self):
-        self._violations += self._audit.find_violations(self.cluster)
+        self._violations += self.audit.find_violations(self.cluster)
         for id_, command, line in self._started:
             operation = self.cluster.query("ShowOperation", operation=id_)
             self.history[line] += f"  # {operation.problem.code if operation.problem else operation.state}"

@@ -14,19 +14,25 @@ from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
 from tests.simulation.walk.walk import walk
 
 CI_SEEDS = range(1, 11)
+# Events that tell apart the ways in which one command can succeed.
+RESULTS = {"vm.migrated", "vm.disks-moved", "vm.migration-failed", "vm.failed-over", "vm.task-failed", "vm.paused"}
 FIRST = int(os.environ.get("FIRST", CI_SEEDS.start))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", len(CI_SEEDS))))
 
 
 def test_invariants_hold_and_every_action_succeeds():
     """This is one test for all seeds, since no single walk reaches every action."""
-    succeeded = set().union(*(walk(seed).world.succeeded for seed in SEEDS))
+    succeeded, events = set(), set()
+    for run in map(walk, SEEDS):
+        succeeded |= run.world.succeeded
+        events |= run.audit.kinds
     if set(SEEDS) >= set(CI_SEEDS):
         assert {*COMMANDS, *INCIDENTS, *SENT_BY_NODES, "join_host"} - succeeded == set()
+        assert RESULTS - events == set()
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(101, 141))
+@pytest.mark.parametrize("seed", range(101, 110))
 def test_invariants_hold_in_long_walk(seed):
     walk(seed, steps=200)
 

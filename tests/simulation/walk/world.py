@@ -20,8 +20,8 @@ from tests.support.feature_engine import START_MS
 
 
 class World:
-    """Implements ``Clock`` and ``RandomSource``. ``succeeded`` has the names of commands and the kinds of operations
-    that have succeeded."""
+    """Implements ``Clock`` and ``RandomSource``. ``succeeded`` has the names of the incidents that have happened, and
+    of the commands that were accepted and whose operation, if they have one, is done."""
 
     def __init__(self, directory, seed):
         self.root = f"/proc/self/root{directory}"  # of all hosts; a pool below /dev would be a volume group

@@ -93,7 +93,8 @@ export async function request(path, { method = "GET", extraHeaders = {}, body, s
 }
 
 // An error inside an answer: the problem of an operation, or the cause in an event or a step.
-const HAS_ERROR_MESSAGE = /"detail_said":\s*\{|"why":\s*\[/;
+// Its code is a template, and so has a blank, unlike all other codes.
+const HAS_ERROR_MESSAGE = /"code":\s*"[^" ]* /;
 
 /** The JSON body of a GET request. */
 export async function get(path, signal) {

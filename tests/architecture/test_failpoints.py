@@ -66,6 +66,7 @@ REASONS = {
     "self._client.status": "asks the raft process for its status, and changes nothing",
     "self._membership.status": READS_DATABASE,
     "self._propose": PROPOSES,
+    "self._execute": PROPOSES,
     "executor.execute": PROPOSES,
     "self._executor.execute": PROPOSES,
     "self._auth.register_cluster_token": PROPOSES,

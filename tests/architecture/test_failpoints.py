@@ -51,7 +51,6 @@ REASONS = {
     "self._consoles.create_ticket": READS_DATABASE,
     "self._consoles.open": "daemon/api/consoles.py: its steps are listed here themselves",
     "self._context.peers.open_console": "connects to another node, and changes nothing",
-    "context.propose": PROPOSES,
     "self._readers.read": READS_DATABASE,
     "self._readers.read_inline": READS_DATABASE,
     "self._query_database": READS_DATABASE,

@@ -187,7 +187,9 @@ def stored_template(code: str) -> str:
 
 
 def as_sentence(message: Message) -> str:
-    """Return a message in its stored wording."""
+    """Return a message in its stored wording. The phrase of an error has only one wording, its English text."""
+    if message.code not in MESSAGES:
+        return message.text
     values = {
         name: ", ".join(map(as_sentence, value)) if isinstance(value, list) else value
         for name, value in message.values.items()

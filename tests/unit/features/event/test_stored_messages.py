@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.sentence_parser import parse_sentence
 from girginosvm.core.texts.stored_messages import decode_message, decode_text, encode_message
 from girginosvm.core.texts.stored_texts import as_sentence
@@ -75,3 +76,8 @@ def test_long_value_is_shortened_and_the_others_stay():
 def test_old_sentence_that_begins_like_json_is_read_as_sentence():
     why = '{"code":"step.done"}'
     assert decode_text(encode_message(message("step.again", why=why), 2), "step") == f"{why}; retrying"
+
+
+def test_phrase_inside_a_step_is_stored_as_its_text_below_level_3():
+    step = message("step.again", why=[phrase("the QEMU process of VM {name} does not respond", name="{web}")])
+    assert encode_message(step, 2) == "the QEMU process of VM {web} does not respond; it is tried again"

@@ -354,6 +354,7 @@ def test_every_page_is_accessible(open_page: Any, page_errors: list[str], width:
     page = open_page(width=width, scheme=scheme, locale=locale)
     for name, address in PAGES.items():
         page.goto(page.url.partition("#")[0] + address)
+        page.evaluate("new Promise(requestAnimationFrame)")  # until then, the previous page may still be shown
         page.wait_for_selector(f".main :is({READY})")
         violations += check(page, f"{name}-{width}-{scheme}")
     assert violations == []

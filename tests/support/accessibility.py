@@ -9,10 +9,13 @@ HERE = Path(__file__).parents[1] / "panel"
 AXE = HERE / "node_modules" / "axe-core" / "axe.min.js"
 # Each width, colour scheme and language once: a page takes as long as all its other tests together.
 LOOKS = [(1440, "light", "en-US"), (390, "dark", "tr-TR")]
-# Resolves when all finite animations have ended. Those of invisible elements never end.
-SETTLED = """Promise.all(document.getAnimations()
-  .filter((animation) => animation.effect.getTiming().iterations === 1 && animation.effect.target.checkVisibility())
-  .map((animation) => animation.finished))"""
+# Resolves when all finite animations have ended. Those of invisible elements never end. One is cancelled when its
+# element is replaced, and what replaces it may begin another.
+SETTLED = """async () => {
+  const running = () => document.getAnimations().filter(({ effect, playState }) =>
+    playState === "running" && effect.getTiming().iterations === 1 && effect.target.checkVisibility());
+  while (running().length) await Promise.allSettled(running().map((animation) => animation.finished));
+}"""
 
 
 def check(page: Any, name: str) -> list[str]:

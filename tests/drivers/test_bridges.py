@@ -203,13 +203,15 @@ async def test_host_bridge_is_restored_after_last_network(namespace: str, alias:
         assert isinstance(step, RemoveBridge)
         await bridges.remove(step.name)
     after = run_program("ip", "-d", "link", "show", "br0"), run_program("ip", "address", "show", "br0")
-    assert alias or without_timers(after[0]) == without_timers(before[0])
+    assert alias or settings_of(after[0]) == settings_of(before[0])
     assert after[1] == before[1]
 
 
-def without_timers(text: str) -> list[str]:
-    """Return the words of the output without the bridge's timers."""
-    return [word for word in text.split() if not re.fullmatch(r"[0-9]+\.[0-9]+", word)]
+def settings_of(text: str) -> list[str]:
+    """Return the words of the output without the bridge's timers and its number of learned addresses."""
+    return [
+        word for word in re.sub(r"fdb_n_learned \d+", "", text).split() if not re.fullmatch(r"[0-9]+\.[0-9]+", word)
+    ]
 
 
 def read_mac(name: str) -> str:

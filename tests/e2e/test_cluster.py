@@ -135,6 +135,7 @@ def test_isolated_leader_cannot_write_and_catches_up(
     finally:
         cluster.switch.restore_links()
     wait_for_tokens(cluster, leader, acknowledged)
+    wait_until(lambda: node_state(cluster, first, leader) != "silent", 30, f"{leader} to be reachable again")
     assert not [row for row in cluster.nodes[first]("token", "list") if row["name"].startswith("isolated")]
     check_vms_unaffected(cluster, qemu_pids, vm_addresses)
 

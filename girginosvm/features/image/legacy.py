@@ -12,5 +12,5 @@ if TYPE_CHECKING:
 
 
 def never_resume(command: RecordImage, tx: Tx, failed: Image) -> str:
-    """Return no ID, so that a failed download starts anew. The part that has arrived is not marked for deletion."""
+    """Return no ID, so that a failed download starts again. The part that has arrived is not marked for deletion."""
     return ""

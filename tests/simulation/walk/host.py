@@ -38,7 +38,7 @@ class Host:
         self.open_for_agent()
 
     def open_for_agent(self):
-        """Create the drivers anew that keep something in the agent's memory."""
+        """Replace the drivers that keep something in the agent's memory."""
         self.migrations = drivers.Migrations(self, self._world.find_host)
         self.leases = HostLeases(self.lease_files, self.frame_filter)
 

@@ -52,7 +52,7 @@ def test_draft_of_user_data_is_decrypted_and_brought_along(engine: Engine, vm: s
 
 
 def test_joined_vm_is_known_to_have_been_created(engine: Engine, vm: str, other: Engine) -> None:
-    """Its node would otherwise replace a missing disk by a new one. Requests to reboot are counted anew."""
+    """Its node would otherwise replace a missing disk by a new one. Requests to reboot are counted from zero."""
     (command,) = export.joining_vms(engine.reader, REGISTRY.holdings, NODE, str)
     other.run(command)
     observed = find_observed(other.reader, vm)

@@ -53,10 +53,12 @@ class Markers:
 
     def find_violations(self, cluster):
         """Compare all disks with the model. Call it when all operations have ended, and their events were read."""
-        released = []
+        released, existing = [], {vm.id for vm in cluster.vms()}
         for command, fields, vm, request, clone in self._requests:
             if command in _COPIES:
                 self._copy(command, fields, vm, clone)
+            elif command == "DestroyVm" and vm.id in existing:
+                continue  # a later request has taken the deletion back, so the disks must be as they were
             elif _CHANGES[command] in request.events:
                 released += self._change(command, fields, vm)
         purged = {vm.id for _, fields, vm, _, _ in self._requests if fields.get("purge")}

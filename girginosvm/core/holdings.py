@@ -39,10 +39,11 @@ class Block(msgspec.Struct, frozen=True):
     """The object cannot be removed, or the node cannot join a cluster, as long as there are such rows.
 
     The error has ``reason``, followed by the names of the first rows. ``named_by`` is the SQL expression for a name.
+    ``hint`` may be a function of the object's name.
     """
 
     reason: Message
-    hint: Message | str = ""
+    hint: Message | str | Callable[[str], Message] = ""
     named_by: str = "(SELECT name FROM vm WHERE vm.id = vm)"
     where: str = ""
     level: int = 1

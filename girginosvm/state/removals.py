@@ -27,7 +27,7 @@ def find_obstacle(db: Reader | Tx, holdings: Iterable[Holding], kind: Kind, obje
     They are named at once, so that no user deletes data for one of them and only then learns of the next.
     """
     blocks = [(table, rule) for table, rule in _rules(db, holdings, kind) if isinstance(rule, Block)]
-    found = [check(db, table, rule, _condition(rule, kind), object_id) for table, rule in blocks]
+    found = [check(db, table, rule, _condition(rule, kind), kind, object_id) for table, rule in blocks]
     obstacles = [obstacle for obstacle in found if obstacle is not None]
     if not obstacles:
         return None
@@ -35,14 +35,17 @@ def find_obstacle(db: Reader | Tx, holdings: Iterable[Holding], kind: Kind, obje
     return Obstacle(clauses(obstacle.reason for obstacle in obstacles), next(hints, ""))
 
 
-def check(db: Reader | Tx, table: str, rule: Block, condition: str, object_id: str) -> Obstacle | None:
+def check(db: Reader | Tx, table: str, rule: Block, condition: str, kind: Kind, object_id: str) -> Obstacle | None:
     """Return the obstacle if the table has rows that meet the condition."""
     sql = f"SELECT DISTINCT {rule.named_by} FROM {table} WHERE {condition} ORDER BY 1 LIMIT {_MAX_NAMES + 1}"
     names = [str(name) for name in db.column(sql, (object_id,))]
     if not names:
         return None
     shown = names if len(names) <= _MAX_NAMES else [*names[:_MAX_NAMES], "..."]
-    return Obstacle(phrase("{subject}: {reason}", subject=rule.reason, reason=", ".join(shown)), rule.hint)
+    hint = rule.hint
+    if callable(hint):
+        hint = hint(db.value(f"SELECT name FROM {kind} WHERE id = ?", (object_id,)) or object_id)
+    return Obstacle(phrase("{subject}: {reason}", subject=rule.reason, reason=", ".join(shown)), hint)
 
 
 def delete(tx: Tx, kind: Kind, object_id: str) -> None:

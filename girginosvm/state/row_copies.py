@@ -49,7 +49,7 @@ def join_obstacles(reader: Reader, holdings: Iterable[Holding], node: str) -> It
     for holding in holdings:
         if isinstance(rule := holding.join, Block) and removals.applies(reader, holding.table, rule.level):
             condition = rule.where or "vm IN (SELECT id FROM vm WHERE node = ?1)"
-            if obstacle := removals.check(reader, holding.table, rule, condition, node):
+            if obstacle := removals.check(reader, holding.table, rule, condition, "node", node):
                 yield obstacle
 
 

@@ -14,11 +14,14 @@ from girginosvm.features.cluster import responses
 from girginosvm.features.event import service as events
 from girginosvm.features.ha.policy import disarm_after_recovery
 from girginosvm.features.membership import service as membership
+from girginosvm.features.migration.node_removal import end_migrations_of
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.node import service as nodes
+from girginosvm.features.operation import service as operations
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.state.schema_changes import SchemaStep
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 Ids = Annotated[tuple[str, ...], field("Member IDs.", max_length=1000)]
 _MAX_EVENT_LENGTH: Final = 2000
@@ -159,6 +162,7 @@ class RecordRecovery(Command, frozen=True, kw_only=True):
             if centers.close_center(tx, member):
                 closed_centers.append(nodes.node_name(tx, member))
             nodes.mark_unreachable(tx, member)
+            _end_work_of(tx, member)
         disarm_after_recovery(tx)
         incarnation = tx.start_new_incarnation()
         values: dict[str, str | int | list[Message]] = {
@@ -186,6 +190,14 @@ class RecordRecovery(Command, frozen=True, kw_only=True):
             proof=self.proof,
         )
         return {"recorded": True}
+
+
+@since(level=3)
+def _end_work_of(tx: Tx, node: str) -> None:
+    """End what waits for a former member. Even if its host joins again, it has missed all later entries."""
+    end_migrations_of(tx, node)
+    with tx.as_version(2):
+        operations.fail_operations_of(tx, node)
 
 
 def _join_names(members: tuple[responses.LostMember, ...]) -> str:

@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Call, Delete, Holding, Keep
+from girginosvm.core.holdings import Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import commands, queries, responses, schema, service
 
 
@@ -30,7 +31,23 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("image", node=Call(service.fail_downloads_of)),
-        Holding("image_copy", node=Delete(), image=Delete()),
+        Holding(
+            "image_copy",
+            node=(
+                Block(
+                    phrase("other nodes are still copying these images, which only it has"),
+                    hint=phrase("try again when they have them; girginosvm image show IMAGE shows the copies"),
+                    named_by="(SELECT name FROM image WHERE id = image)",
+                    where=f"state = 'wanted' AND image IN (SELECT id FROM image WHERE source = '{service.UPLOADED}') "
+                    "AND (SELECT group_concat(node) FROM image_copy c WHERE c.image = image_copy.image "
+                    "AND c.state = 'ready') = ?1",
+                    level=3,
+                ),
+                Call(service.fail_copies_from, level=3),
+                Delete(),
+            ),
+            image=Delete(),
+        ),
         Holding("image_gone", node=Delete(), image=Keep()),
     ),
     schema_names={responses.ImageCopy: "Copy"},

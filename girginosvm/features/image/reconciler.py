@@ -32,6 +32,7 @@ class _WantedImage(Image, frozen=True, kw_only=True):
 
     reported_problem: str  # why the last attempt failed
     vms: str | None  # the IDs of the VMs that wait for it, separated by spaces
+    is_lost: bool  # no node and no mirror has it, and that was reported
 
 
 class ImageReconciler:
@@ -71,7 +72,9 @@ class ImageReconciler:
                 queue.cancel(file.id)
         for image in wanted:
             self._waiting[image.id] = (image.vms or "").split()
-            if image.id not in active:
+            if image.is_lost:
+                queue.cancel(image.id)
+            elif image.id not in active:
                 queue.submit(image.id, partial(self._fetch, image))
         return None
 
@@ -86,13 +89,14 @@ class ImageReconciler:
         )
         wanted = reader.load(
             _WantedImage,
-            "SELECT image.*, c.problem AS reported_problem, "
+            "SELECT image.*, c.problem AS reported_problem, c.problem <> '' AND image.source = ? "
+            "AND NOT EXISTS (SELECT 1 FROM image_copy WHERE image = c.image AND state = 'ready') AS is_lost, "
             "(SELECT group_concat(vm.id, ' ') FROM vm JOIN vm_disk ON vm_disk.vm = vm.id "
             "WHERE vm_disk.image = image.id AND vm.node = c.node) AS vms "
             "FROM image_copy c JOIN image ON image.id = c.image WHERE c.node = ? AND c.state = 'wanted' "
             "AND (image.state = 'ready' OR image.state = 'pulling' AND image.node = c.node) "
             "ORDER BY image.created_index, image.id",
-            (self._context.node,),
+            (service.UPLOADED, self._context.node),
         )
         return deleted, wanted
 

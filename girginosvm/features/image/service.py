@@ -4,6 +4,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, NotFound, Unavailable
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image.records import Image, find_image, images_on
 from girginosvm.state.reader import Reader
@@ -40,10 +41,15 @@ def get_ready_image(db: Database, image: str) -> Image:
     ):
         raise Conflict(
             "image-lost",
-            phrase("no node has image {name}: it was uploaded to a node that has left the cluster", name=row.name),
+            lost_reason(row),
             hint=phrase("delete it (girginosvm image rm {name}), then upload it again", name=row.name),
         )
     return row
+
+
+def lost_reason(image: Image) -> Message:
+    """Return why an uploaded image cannot be used when no node has it."""
+    return phrase("no node has image {name}: it was uploaded to a node that has left the cluster", name=image.name)
 
 
 def require_iso(tx: Tx, image: str) -> None:
@@ -114,3 +120,22 @@ def fail_downloads_of(tx: Tx, node: str) -> None:
         "WHERE node = ? AND state = 'pulling'",
         (node,),
     )
+
+
+def uploads_only_on(tx: Tx, node: str) -> list[Image]:
+    """Return the images that are lost with a node, because neither another node nor a mirror has them."""
+    return tx.load(
+        Image,
+        "SELECT * FROM image WHERE source = ? AND (SELECT group_concat(node) FROM image_copy c "
+        "WHERE c.image = image.id AND c.state = 'ready') = ? ORDER BY id",
+        (UPLOADED, node),
+    )
+
+
+def fail_copies_from(tx: Tx, node: str) -> None:
+    """Fail the copies that only a removed node could send. They continue if a host brings the image back."""
+    for image in uploads_only_on(tx, node):
+        tx.execute(
+            "UPDATE image_copy SET problem_code = 'image-lost', problem = ? WHERE image = ? AND state = 'wanted'",
+            (lost_reason(image).text, image.id),
+        )

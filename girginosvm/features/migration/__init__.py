@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.migration import commands, evacuation, evacuation_status, reports
+from girginosvm.features.migration import commands, evacuation, evacuation_status, holdings, reports
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -27,6 +27,7 @@ MANIFEST: Final = Feature(
         reports.EndMigration,
         reports.ReportLeftover,
     ),
+    holdings=holdings.HOLDINGS,
     reconcilers=_reconcilers,
     event_messages={
         "vm.migration-asked": "migration of VM {name} from {source} to {target} was requested",

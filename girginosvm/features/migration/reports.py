@@ -164,30 +164,31 @@ class EndMigration(Command, frozen=True, kw_only=True):
         migration = _migration(tx, self.vm, self.node, self.generation)
         if migration is None or (migration.source != self.node and migration.state != "preparing"):
             return {"accepted": False}
-        row = get_vm(tx, self.vm)
-        generation, target = row.generation + 1, migration.target
-        new = new_disks(tx, migration, row.generation)
-        tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))
-        if tx.one("SELECT 1 FROM node WHERE id = ?", (target,)):
-            kind = LeftoverKind.DISKS_REPLACED if target == migration.source else LeftoverKind.NOT_ARRIVED
-            paths = new_memory_paths(tx, migration, row.generation).values()
-            memory = (LeftoverDisk(path, migration.pool, 0, "") for path in paths)
-            _leave(tx, row, target, (*_incomplete_disks(tx, migration, new), *memory), kind)
-        if target != migration.source:
-            replicas.discard_copy(tx, self.vm, target)  # the VM never ran there
-        elif new[0].is_replicated:
-            replicas.remove_replicas(tx, self.vm)
-        # A new generation lets the source check the VM, and resume it if libvirt has left it paused.
-        rows.next_generation(tx, self.vm)
-        operations.finish(
-            tx, self.vm, generation, code=self.problem_code, problem=self.problem, problem_message=self.problem_message
-        )
-        source = nodes.node_name(tx, migration.source)
-        text = event_text(
-            "vm.migration-failed", name=row.name, source=source, why=as_value(self.problem, self.problem_message)
-        )
-        tx.event("vm.migration-failed", "vm", self.vm, text)
+        fail_migration(tx, migration, self.problem_code, self.problem, self.problem_message)
         return {"accepted": True}
+
+
+def fail_migration(tx: Tx, migration: Migration, code: str, problem: str, problem_message: Message | None) -> None:
+    """End a migration as failed. The VM stays where it is, and the target deletes what it has of it."""
+    row = get_vm(tx, migration.vm)
+    generation, target = row.generation + 1, migration.target
+    new = new_disks(tx, migration, row.generation)
+    tx.execute("DELETE FROM vm_migration WHERE vm = ?", (row.id,))
+    if tx.one("SELECT 1 FROM node WHERE id = ?", (target,)):
+        kind = LeftoverKind.DISKS_REPLACED if target == migration.source else LeftoverKind.NOT_ARRIVED
+        paths = new_memory_paths(tx, migration, row.generation).values()
+        memory = (LeftoverDisk(path, migration.pool, 0, "") for path in paths)
+        _leave(tx, row, target, (*_incomplete_disks(tx, migration, new), *memory), kind)
+    if target != migration.source:
+        replicas.discard_copy(tx, row.id, target)  # the VM never ran there
+    elif new[0].is_replicated:
+        replicas.remove_replicas(tx, row.id)
+    # A new generation lets the source check the VM, and resume it if libvirt has left it paused.
+    rows.next_generation(tx, row.id)
+    operations.finish(tx, row.id, generation, code=code, problem=problem, problem_message=problem_message)
+    source = nodes.node_name(tx, migration.source)
+    text = event_text("vm.migration-failed", name=row.name, source=source, why=as_value(problem, problem_message))
+    tx.event("vm.migration-failed", "vm", row.id, text)
 
 
 def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:

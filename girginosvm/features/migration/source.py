@@ -19,7 +19,7 @@ from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
-from girginosvm.features.membership.service import api_address_of
+from girginosvm.features.membership.service import api_address_of, membership_of
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import NewDisk, new_disks
 from girginosvm.features.migration.outcome import end_migration, host_shuts_down, propose_until_known
@@ -44,6 +44,7 @@ _CHECK_INTERVAL_S: Final = 0.5
 # How often the connection of replicated disks is checked at the end of a migration, while the VM is paused.
 _MAX_SYNC_CHECKS: Final = 60
 _CANCELLED: Final = HostError("migration-cancelled", phrase("the migration was cancelled"))
+_TARGET_REMOVED: Final = HostError("node-removed", phrase("the target was removed from the cluster"))
 _INTERRUPTED: Final = HostError("live-migration-failed", phrase("girginosvm or libvirt was restarted on the source"))
 
 
@@ -73,6 +74,8 @@ class MigrationSource:
         if row.state == "preparing":
             if row.cancelled:
                 await end_migration(self._context, row, _CANCELLED)
+            elif await self._has_lost_target(row):
+                await end_migration(self._context, row, _TARGET_REMOVED)
             elif is_target_away:
                 await end_migration(
                     self._context, row, Unavailable("node-unreachable", phrase("the target became unreachable"))
@@ -89,6 +92,9 @@ class MigrationSource:
                     await end_migration(self._context, row, await self._why_it_ended(vm, reason))
                     return
         self._remove_sockets(vm)
+        if await self._has_lost_target(row):
+            await end_migration(self._context, row, _TARGET_REMOVED)
+            return
         if not await self._target_has_everything(row):
             detail = phrase(
                 "the connection of its replicated disks was lost at the end; the VM starts again on its node"
@@ -256,7 +262,7 @@ class MigrationSource:
         log = SerialLogSender(sockets[LOG_SOCKET], self._context.serial_log_path(vm_id))
         try:
             await self._send_snapshots(row, sockets[SNAPSHOTS_SOCKET])
-            await self._send_until_left(spec)
+            await _until_first_ends(self._send_until_left(spec), self._raise_when_target_is_lost(row))
             if reason := await log.finish():
                 self._context.log.warning("serial.incomplete", vm=vm_id, detail=reason)
         finally:
@@ -289,7 +295,16 @@ class MigrationSource:
 
         if files := await self._context.read(load):
             sending = send_snapshots(socket, self._context.host.snapshots, files, show)
-            await _until_first_ends(sending, self._raise_when_cancelled(vm))
+            await _until_first_ends(sending, self._raise_when_cancelled(vm), self._raise_when_target_is_lost(row))
+
+    async def _has_lost_target(self, row: Migration) -> bool:
+        """Whether the target was removed. Below feature level 3, the log does not end the migration then."""
+        return await self._context.read(lambda reader: membership_of(reader, row.target)) == "gone"
+
+    async def _raise_when_target_is_lost(self, row: Migration) -> None:
+        while not await self._has_lost_target(row):  # noqa: ASYNC110
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+        raise _TARGET_REMOVED
 
     async def _raise_when_cancelled(self, vm: str) -> None:
         while not await self._is_cancelled(vm):  # noqa: ASYNC110

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Call, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.operation import commands, queries, responses, schema
+from girginosvm.features.operation import commands, queries, responses, schema, service
 
 MANIFEST: Final = Feature(
     name="operation",
@@ -12,7 +12,16 @@ MANIFEST: Final = Feature(
     object_names={"operation": "SELECT id, kind AS name FROM operation"},
     actions=(queries.ListOperations, queries.ShowOperation, commands.FailOperation),
     schema=schema.CHANGES,
-    holdings=(Holding("operation", node=Keep()),),
+    holdings=(
+        Holding(
+            "operation",
+            vm=Call(service.fail_operations_of_vm, level=3),
+            node=Keep(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+        ),
+    ),
     schema_names={responses.ErrorInfo: "ProblemShown"},
     event_messages={
         "operation.given-up": "operation {kind} of {name} was marked as failed",

@@ -233,3 +233,14 @@ def fail_parts(tx: Tx, vm: str) -> None:
         "deleted', finished_at_ms = ? WHERE subject_id BETWEEN ? AND ? AND state = 'running'",
         (tx.log_time_ms, *parts),
     )
+
+
+def fail_operations_of_vm(tx: Tx, vm: str) -> None:
+    """Fail all that still runs for a VM which is deleted, also what another node than its own was to report."""
+    problem = phrase("the VM was deleted")
+    for row in tx.all(
+        "SELECT * FROM operation WHERE subject_id BETWEEN ? AND ? AND state = 'running' ORDER BY id", (vm, f"{vm}~")
+    ):
+        finish(
+            tx, row["subject_id"], row["generation"], code="vm-deleted", problem=problem.text, problem_message=problem
+        )

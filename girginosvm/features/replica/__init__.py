@@ -7,6 +7,17 @@ from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replica import protection, queries, reports, schema
 
+_ONLY_CURRENT_COPY: Final = Block(
+    phrase("it has the only up-to-date copy of the disks of these VMs"),
+    hint=phrase("try again when girginosvm drbd status shows both copies as up-to-date"),
+    where="node = ?1 AND removing = 0 AND EXISTS (SELECT 1 FROM vm "
+    "JOIN replica own ON own.vm = vm.id AND own.node = vm.node "
+    "LEFT JOIN replica_found f ON f.vm = vm.id AND f.node = vm.node WHERE vm.id = replica.vm AND vm.node <> ?1 "
+    "AND vm.id IN (SELECT vm FROM vm_disk WHERE path GLOB '/dev/drbd*') "
+    "AND (own.detached OR f.disk IN ('missing', 'inconsistent', 'outdated')))",
+    level=3,
+)
+
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
     from girginosvm.features.replica.reconciler import ReplicaReconciler  # only the agent needs it
@@ -26,7 +37,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         # The copies outlive their VM until each node has deleted its own. The other rows go with the last copy.
-        Holding("replica", vm=Keep(), node=Delete()),
+        Holding("replica", vm=Keep(), node=(_ONLY_CURRENT_COPY, Delete())),
         Holding("replica_set", vm=Keep()),
         Holding("replica_found", vm=Keep(), node=Keep()),
         Holding(

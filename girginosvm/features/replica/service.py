@@ -8,9 +8,11 @@ from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
+from girginosvm.features.operation import service as operations
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # These are the ports that the manual names. Each replicated VM needs one on its nodes.
 PORTS: Final = range(7789, 7989)
@@ -119,6 +121,14 @@ def distrust_all_copies(tx: Tx) -> None:
 def remove_replicas(tx: Tx, vm: str) -> None:
     """Let all nodes delete their copies of a VM's disks."""
     tx.execute("UPDATE replica SET removing = 1 WHERE vm = ?", (vm,))
+    _fail_new_copy(tx, vm)
+
+
+@since(level=3)
+def _fail_new_copy(tx: Tx, vm: str) -> None:
+    """Fail the operation that waits for a new second copy to become complete."""
+    problem = phrase("the replication of its disks was ended")
+    operations.overtake(tx, f"{vm} copy", problem.text, problem)
 
 
 def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None:

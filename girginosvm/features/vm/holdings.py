@@ -4,9 +4,10 @@ from typing import Final
 
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Holding, Keep
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm.lost_images import give_up_creations
 from girginosvm.state.tx import Tx
 
-_WAIT: Final = phrase("try again when that has ended; girginosvm operation list shows the work in progress")
+WAIT_HINT: Final = phrase("try again when that has ended; girginosvm operation list shows the work in progress")
 _WAIT_FOR_NODE: Final = phrase("their node deletes them by itself; try again then")
 
 
@@ -30,13 +31,15 @@ HOLDINGS: Final = (
         node=(
             Block(
                 phrase("it has these VMs"),
-                hint=phrase(
-                    "move these VMs away first (girginosvm node maintenance on NODE), or delete them; use --lost only "
-                    "if the host is switched off for good: it removes them, too"
+                hint=lambda name: phrase(
+                    "move these VMs away first (girginosvm node maintenance on {name}), or delete them; use --lost "
+                    "only if the host is switched off for good: it removes them, too",
+                    name=name,
                 ),
                 named_by="name",
             ),
             Delete(),
+            Call(give_up_creations, level=3),
         ),
         image=Keep(),
     ),
@@ -52,7 +55,7 @@ HOLDINGS: Final = (
             ),
             Block(
                 phrase("these VMs are still being created from it"),
-                hint=_WAIT,
+                hint=WAIT_HINT,
                 where="image = ?1 AND vm NOT IN (SELECT vm FROM vm_found WHERE generation > 0)",
                 level=3,
             ),
@@ -64,7 +67,8 @@ HOLDINGS: Final = (
         "vm_nic",
         vm=Delete(),
         network=Block(
-            phrase("these VMs use it"), hint=phrase("girginosvm vm list --filter network=NETWORK shows all of them")
+            phrase("these VMs use it"),
+            hint=lambda name: phrase("girginosvm vm list --filter network={name} shows all of them", name=name),
         ),
         clone=BY_COMMAND,
         join=BY_COMMAND,
@@ -87,24 +91,23 @@ HOLDINGS: Final = (
         "vm_task",
         vm=Delete(),
         image=Block(
-            phrase("these VMs are rebuilt from it, or get it in their drive"), hint=_WAIT, where="instr(task, ?1)"
+            phrase("these VMs are rebuilt from it, or get it in their drive"), hint=WAIT_HINT, where="instr(task, ?1)"
         ),
         clone=LEFT_OUT,
-        join=Block(phrase("these VMs are being changed"), hint=_WAIT),
-    ),
-    Holding(
-        "vm_migration",
-        vm=Delete(),
-        node=Block(phrase("these VMs are moving to it"), hint=_WAIT, where="target = ?1", level=3),
-        pool=Block(phrase("the disks of these VMs are moving into it"), hint=_WAIT, level=3),
-        clone=LEFT_OUT,
-        join=Block(phrase("the disks of these VMs are moving"), hint=_WAIT),
-        move=Keep(),
+        join=Block(phrase("these VMs are being changed"), hint=WAIT_HINT),
     ),
     Holding(
         "vm_leftover",
         vm=Keep(),
-        node=Delete(),
+        node=(
+            Block(
+                phrase("it has not deleted the old disks of these moved VMs yet"),
+                hint=phrase("try again when it has; use --lost only if the host is switched off for good"),
+                named_by="name",
+                level=3,
+            ),
+            Delete(),
+        ),
         pool=_OLD_DISKS,
         image=_OLD_DISKS,
         join=Block(

@@ -95,6 +95,8 @@ class Audit:
         for result, beginnings in _BEGINNINGS.items():
             if kind in beginnings:
                 self._last_actor[event.subject_id, result] = request
+        if request and (request.command, event.kind) == ("RemoveMember", "vm.migration-failed"):
+            return  # a user who ends the work of another one keeps their own name
         if event.kind in _BEGINNINGS:
             if (begun_by := self._last_actor.get((event.subject_id, event.kind))) is not request:
                 yield f"{event.kind} names {event.actor} instead of {begun_by.user.name if begun_by else 'a node'}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from tests.simulation.walk.invariants import find_violations, running_operations
+from tests.simulation.walk.invariants import find_violations
 from tests.simulation.walk.sequences import step
 
 
@@ -76,38 +76,3 @@ async def join_forgets_an_image_that_is_still_to_be_deleted(run):
     await step(run, "upload_image", node="h3", name="other")
     await run.do("RemoveImage", image="other")
     await run.do("join_host")
-
-
-def _removes_node_during_migration(run, action, fields):
-    is_migrating = any(operation.kind == "vm.migrate" for operation in running_operations(run.cluster))
-    return action == "RemoveMember" and fields["lost"] and is_migrating
-
-
-@_known_fault("operations: vm.migrate of web still runs", _removes_node_during_migration)
-async def migration_continues_to_a_lost_node(run):
-    await run.do("MigrateVm", vm="web")
-    await run.do("cut_power", node="h2", seconds=0)
-    await run.do("RemoveMember", member="h2", lost=True)
-
-
-@_known_fault("volumes: .* is in no list", _removes_node_during_migration)
-async def target_keeps_the_disks_of_a_migration_from_a_lost_node(run):
-    await step(run, "CreateVm", name="db", image="linux", node="h2")
-    await run.do("MigrateVm", vm="web")
-    await run.do("wait", seconds=0.5)
-    await run.do("cut_power", node="h1", seconds=8)
-    await run.do("RemoveMember", member="h1", lost=True)
-
-
-def _removes_last_copy_of_wanted_image(run, action, fields):
-    return action == "RemoveMember" and any(
-        len(image.copies) > 1 and [copy.node for copy in image.copies if copy.state == "ready"] == [fields["member"]]
-        for image in run.cluster.list("ListImages")
-    )
-
-
-@_known_fault("operations: vm.create of db still runs", _removes_last_copy_of_wanted_image)
-async def vm_waits_for_an_image_whose_only_copy_was_on_a_removed_node(run):
-    await step(run, "upload_image", node="h2", name="other")
-    await run.do("CreateVm", name="db", image="other", node="h1")
-    await run.do("RemoveMember", member="h2")

@@ -57,7 +57,6 @@ def test_node_cannot_be_removed_while_a_vm_moves_to_it(engine, vm):
         engine.run(RemoveMember(member=SECOND))
 
 
-@pytest.mark.xfail(reason="the migration continues to a node that no longer exists", raises=AssertionError)
 def test_migration_fails_when_its_target_is_removed_as_lost(engine, vm):
     operation = begin_migration(engine, vm)
     engine.run(RemoveMember(member=SECOND, lost=True))

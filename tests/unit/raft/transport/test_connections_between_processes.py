@@ -39,10 +39,16 @@ async def wait_for_connections(trio: RaftProcesses, *voters: str) -> None:
     assert connected == needed
 
 
-async def not_monitored(trio: RaftProcesses, name: str) -> tuple[str, ...]:
-    status = await trio.status(name)
-    assert status is not None
-    return status.not_monitored
+async def wait_for_not_monitored(trio: RaftProcesses, name: str, *expected: str) -> None:
+    """Wait until a member leaves exactly these unmonitored. Its connections can change before it knows of a commit."""
+    found = None
+    with contextlib.suppress(TimeoutError):  # compared below
+        async with asyncio.timeout(30):
+            while found != expected:
+                status = await trio.status(name)
+                found = status.not_monitored if status is not None else None
+                await asyncio.sleep(0.02)
+    assert found == expected
 
 
 async def test_connections_follow_membership_changes(trio: RaftProcesses) -> None:
@@ -51,12 +57,12 @@ async def test_connections_follow_membership_changes(trio: RaftProcesses) -> Non
             await trio.change_members("add", name)
             trio.start(name)
         await wait_for_connections(trio, "n1", "n2", "n3")
-        assert await not_monitored(trio, "n4") == ("n5", "n6", "n7")
+        await wait_for_not_monitored(trio, "n4", "n5", "n6", "n7")
         await trio.change_members("nominate", "n5")
         await wait_for_connections(trio, "n1", "n2", "n3", "n5")  # it may be promoted before other members know
         await trio.change_members("promote", "n5")
         await wait_for_connections(trio, "n1", "n2", "n3", "n5")
-        assert await not_monitored(trio, "n5") == ()
+        await wait_for_not_monitored(trio, "n5")
         index = (await trio.wait_until_applied("n5", 0)).commit_index
         for name in trio.joiners:
             await trio.wait_until_applied(name, index)
@@ -65,7 +71,7 @@ async def test_connections_follow_membership_changes(trio: RaftProcesses) -> Non
         demoted = next(name for name in trio.voters if name != leader)
         await trio.change_members("demote", demoted)
         await wait_for_connections(trio, *{*trio.voters, "n5"} - {demoted})
-        assert await not_monitored(trio, demoted) == ("n4", "n6", "n7")
+        await wait_for_not_monitored(trio, demoted, "n4", "n6", "n7")
 
 
 async def test_new_voter_connects_to_a_restarted_observer(trio: RaftProcesses) -> None:

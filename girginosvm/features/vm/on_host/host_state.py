@@ -28,6 +28,7 @@ class HostState(msgspec.Struct, frozen=True):
     bridges: frozenset[str]
     filtered_taps: frozenset[str]
     full_pools: frozenset[str]  # pools without free space; checked for the disks of paused guests only
+    unreadable: frozenset[str] = frozenset()  # directories and volume groups whose volumes cannot be seen now
 
 
 def pools_in_use(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
@@ -50,16 +51,19 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
             writable = {replica.vm for replica in await host.replicas.observe() if replica.primary}
             volumes |= {path for vm, paths in replicated.items() if vm in writable for path in paths}
     files = {disk.path for vm in vms for disk in vm.disks if not disk.is_replicated}
+    unreadable: set[str] = set()
     for directory in sorted({os.path.dirname(path) for path in files}):
-        with contextlib.suppress(HostError):  # the step that creates a volume there reports the reason
+        try:
             volumes |= {volume.path for volume in await host.volumes.observe(directory)}
+        except HostError:  # the step that needs a volume there reports the reason
+            unreadable.add(directory)
     bridges: frozenset[str] = frozenset()
     filtered_taps: frozenset[str] = frozenset()
     with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
         bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
         filtered_taps = current_taps(vms, await host.filter.observe())
     full_pools = await _full_pools(host, vms, domains)
-    return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools)
+    return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools, frozenset(unreadable))
 
 
 async def _full_pools(host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain]) -> frozenset[str]:

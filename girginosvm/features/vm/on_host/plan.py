@@ -35,6 +35,12 @@ class VolumeMissing(msgspec.Struct, frozen=True):
     path: str
 
 
+class RequirePool(msgspec.Struct, frozen=True):
+    """Report why a deletion waits for the pool at ``directory``, unless that is back by now."""
+
+    directory: str
+
+
 class FullDisk(msgspec.Struct, frozen=True):
     """Report that a guest is paused because the pool at ``path`` is full."""
 
@@ -99,6 +105,7 @@ Step = (
     Wait
     | EnsureVolume
     | VolumeMissing
+    | RequirePool
     | FullDisk
     | Expire
     | EnsureSeed
@@ -138,6 +145,7 @@ class ObservedVm(msgspec.Struct, frozen=True):
     resumed_ms: int = 0  # when it was last resumed after a full disk had paused it
     request_confirmed: bool = False  # the cluster has confirmed that the present request is not too old
     host_shuts_down: bool = False  # the host is shutting all guests down
+    unreadable: frozenset[str] = frozenset()  # directories and volume groups whose volumes cannot be seen now
 
 
 def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
@@ -227,6 +235,12 @@ def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     if not observed.seed_written:
         steps.append(EnsureSeed())
     return tuple(steps)
+
+
+def _unreadable_pool(desired: DesiredVm, observed: ObservedVm) -> RequirePool | None:
+    """Return the step for a pool in which a disk that is not observed may still exist, or None."""
+    directories = (disk.path.rpartition("/")[0] for disk in desired.disks if not disk.is_replicated)
+    return next((RequirePool(directory) for directory in directories if directory in observed.unreadable), None)
 
 
 def _has_guest(domain: ObservedDomain | None) -> bool:
@@ -382,6 +396,11 @@ def _plan_adopted(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 
 def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     domain = observed.domain
+    # Disks that are retained need not be seen, unless it is unknown whether they were created.
+    needs_disks = desired.deletion == "purge" or desired.memory_files or not desired.reported_generation
+    if needs_disks and (pool := _unreadable_pool(desired, observed)):
+        power_off = (PowerOff("it is being deleted"),) if domain and domain.managed and _has_guest(domain) else ()
+        return (*power_off, pool, Done())
     purged = desired.disks if desired.deletion == "purge" else ()
     paths = tuple(disk.path for disk in purged if not disk.is_replicated)  # the replica reconciler deletes the others
     # The files may have been removed while the disks were still to be kept.

@@ -7,12 +7,11 @@ All tests share one VM, which moves between h1 and h2. h3 is the leader.
 from __future__ import annotations
 
 import os
-import re
 import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ import pytest
 
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.lab_host import LabHost
+from tests.support.lab.migration_stages import is_all_sent, power_on, stopped
 from tests.support.lab.namespaces import wait_until
 from tests.support.node_processes import LocalApi
 
@@ -68,28 +68,6 @@ def cluster(tiny: Path) -> Iterator[LabCluster]:
         yield lab
 
 
-def power_on(host: LabHost) -> str:
-    """The guest's state in libvirt's status file, which can be read while libvirtd is stopped. Empty: it is off."""
-    for file in (host.state / "run/libvirt/qemu").glob("web-*.xml"):
-        with suppress(FileNotFoundError):
-            return str(re.findall(r"<domstatus state='(\w+)'", file.read_text())[0])
-    return ""
-
-
-@contextmanager
-def stopped(pids: list[int]) -> Iterator[None]:
-    """Keep processes from running during the block."""
-    assert pids
-    for pid in pids:
-        os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for pid in pids:
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
-
-
 class Migration:
     """One migration of the VM to the other host."""
 
@@ -123,7 +101,7 @@ class Migration:
         elif stage == "paused":
             with stopped(self.cluster.nodes[self.target.name].pids("libvirtd")):
                 self._remove_limit()
-                wait_until(self._is_all_sent, TIMEOUT_S, "the source to send the last data")
+                wait_until(lambda: is_all_sent(self.source), TIMEOUT_S, "the source to send the last data")
                 yield
         else:
             with stopped(self._agent(self.source)):
@@ -185,10 +163,6 @@ class Migration:
 
     def _remove_limit(self) -> None:
         self.source.run("virsh", "migrate-setspeed", self._vm, "10000")
-
-    def _is_all_sent(self) -> bool:
-        (file,) = (self.source.state / "run/libvirt/qemu").glob("web-*.xml")
-        return "phase='perform3_done'" in file.read_text()
 
     def _read_guest(self) -> tuple[str, int]:
         """The id of the guest's boot, and how many blocks it has flushed. All of them must be on its disk."""

@@ -1,5 +1,6 @@
 # A guest in the first sector of its disk. Every 100 ms it adds one to a counter in the second sector, and then shows the
 # new value on its serial port as eight hexadecimal digits. So a value that it has shown was written before.
+# First it fills 64 MiB of its memory, so that a migration has something to copy.
 .code16
 .globl _start
 _start:
@@ -8,6 +9,15 @@ _start:
     mov %ax, %es
     mov %ax, %ss
     mov $0x7c00, %sp
+fill:
+    mov $0x87, %ah                  # copy 64 KiB (BIOS, move extended memory)
+    mov $0x8000, %cx
+    mov $segments, %si
+    int $0x15
+    addb $1, target + 4
+    adcb $0, target + 7
+    cmpb $4, target + 7
+    jb fill
 count:
     mov $0x42, %ah                  # read the sector (BIOS, extended read)
     call disk
@@ -65,5 +75,11 @@ sector:
     .byte 16, 0
     .word 1, 0x8000, 0
     .quad 1
+segments:
+    .fill 16
+    .byte 0xff, 0xff, 0, 0, 0x0f, 0x93, 0, 0    # from the BIOS itself
+target:
+    .byte 0xff, 0xff, 0, 0, 0x20, 0x93, 0, 0    # to 2 MiB and upwards
+    .fill 16
 .org 510
 .word 0xaa55

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from datetime import datetime
 from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 from tests.support.lab.drbd_nodes import DrbdNode
@@ -51,8 +52,11 @@ class CountingVm:
 
     def counts(self, node: DrbdNode) -> list[int]:
         """The values that the guest has written on a node, and then shown on its serial port."""
-        log = node.host.run("cat", f"{node.root}/var/lib/girginosvm/serial/{self.id}.log", check=False).stdout
-        return [int(line, 16) for line in re.findall(r"^([0-9a-fA-F]{8})\n", log, re.MULTILINE)]
+        return shown_counts(node.host.run("cat", str(self.serial_log(node)), check=False).stdout)
+
+    def serial_log(self, node: DrbdNode) -> Path:
+        """The file with the output of the guest since it came to this node."""
+        return node.root / f"var/lib/girginosvm/serial/{self.id}.log"
 
     def wait_for_write(self, node: DrbdNode) -> list[int]:
         """Wait until the guest writes on this node. Returns all its values there."""
@@ -76,6 +80,11 @@ class CountingVm:
             )
 
         return self.cluster.wait_for("/v1/ha/history?limit=1", has_started, "the failover")["items"][0]
+
+
+def shown_counts(log: str) -> list[int]:
+    """The values in the output of the guest."""
+    return [int(line, 16) for line in re.findall(r"^([0-9a-fA-F]{8})\n", log, re.MULTILINE)]
 
 
 def stages_s(decision: Any) -> dict[str, float]:

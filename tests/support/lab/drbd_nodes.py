@@ -92,10 +92,13 @@ class EmulatedNode(DrbdNode):
 
 
 class SplitNode(DrbdNode):
+    host: LabHost
+
     def __init__(self, state: Path, switch: ReplicationSwitch, number: int) -> None:
         self.host = LabHost(state / f"h{number}", name=f"h{number}", switch=switch)
         self.kernel = KernelHost(state / f"drbd{number}", switch, f"h{number + NUMBER_OFFSET}", memory_mib=384)
         self.root = self.host.root
+        self.fuse = self.host.state / "fuse"  # the failpoint at which a process is killed
 
     def boot(self) -> None:
         """Turn both hosts on, with girginosvm."""
@@ -108,9 +111,18 @@ class SplitNode(DrbdNode):
         self.host.run("nft", f"table ip lab {{ chain disks {{ type nat hook output priority 0; {rule}; }}; }}")
         LabNode(self.host).write_settings({})
         for process in ("guard", "raft", "agent"):
-            module = "tests.support.lab.remote_drbd_release" if process == "agent" else "girginosvm"
-            argv = (sys.executable, "-m", module, process, "--root", str(self.root))
-            self.host.spawn("env", f"PYTHONPATH={CHECKOUT}", *argv, log="agent.log")
+            self.start_process(process)
+
+    def start_process(self, process: str) -> None:
+        """Start the guard, the Raft process or the agent. Nothing restarts it."""
+        module = "tests.support.lab.remote_drbd_release" if process == "agent" else "girginosvm"
+        variables = (f"PYTHONPATH={CHECKOUT}", f"GIRGINOSVM_POINTS_FUSE={self.fuse}")
+        argv = (sys.executable, "-m", module, process, "--root", str(self.root))
+        self.host.spawn("env", *variables, *argv, log="agent.log")
+
+    def agent_pids(self) -> list[int]:
+        """The agent's process, as seen from outside of the host."""
+        return LabNode(self.host).pids("tests.support.lab.remote_drbd_release", "agent")
 
     def log(self) -> str:
         """The end of girginosvm's log, and of the kernel's."""

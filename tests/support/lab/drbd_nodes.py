@@ -118,7 +118,9 @@ class SplitNode(DrbdNode):
         module = "tests.support.lab.remote_drbd_release" if process == "agent" else "girginosvm"
         variables = (f"PYTHONPATH={CHECKOUT}", f"GIRGINOSVM_POINTS_FUSE={self.fuse}")
         argv = (sys.executable, "-m", module, process, "--root", str(self.root))
-        self.host.spawn("env", *variables, *argv, log="agent.log")
+        log = str(self.host.state / "agent.log")
+        # Not as a child of nsenter, which would stop when a test stops the process, and never continue.
+        self.host.run("sh", "-c", '"$@" >>"$0" 2>&1 </dev/null &', log, "setsid", "env", *variables, *argv)
 
     def agent_pids(self) -> list[int]:
         """The agent's process, as seen from outside of the host."""

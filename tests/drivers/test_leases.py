@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,6 +13,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.clock import SystemClock
+from girginosvm.core.errors import HostError
 from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.logger import Logger
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
@@ -105,6 +106,50 @@ async def test_vm_has_network_as_long_as_other_host_grants_it(network: Network, 
         await wait_until(lambda: passes() == {True})
         for guard in guards:
             guard.cancel()
+
+
+class CountingFilter(FakeFrameFilter):
+    """Records what each call enforces, and fails the first ``failures`` of them."""
+
+    def __init__(self, directory: Path, failures: int = 0) -> None:
+        super().__init__(FakeHostState(directory / "host.json"), SystemClock())
+        self.calls: list[list[str]] = []
+        self._failures = failures
+
+    async def enforce(self, taps: Sequence[str]) -> None:
+        self.calls.append(list(taps))
+        await asyncio.sleep(0)
+        if len(self.calls) <= self._failures:
+            raise HostError("program-failed", "nft has failed")
+        await super().enforce(taps)
+
+
+def numbered_specs(count: int) -> list[LeaseSpec]:
+    return [msgspec.structs.replace(lease_spec("enforce", 1, 2), vm=f"vm{n}", taps=(f"gvm{n}",)) for n in range(count)]
+
+
+async def test_leases_that_change_together_are_one_transaction(tmp_path: Path) -> None:
+    frame_filter, specs = CountingFilter(tmp_path), numbered_specs(200)
+    leases = HostLeases(LeaseFiles(tmp_path / "leases"), frame_filter)
+    await asyncio.gather(*map(leases.ensure, specs))
+    changed = (leases.ensure(msgspec.structs.replace(spec, role="request")) for spec in specs[2:])
+    await asyncio.gather(leases.remove("vm1"), *changed)
+    assert frame_filter.calls == [[spec.taps[0] for spec in specs], ["gvm0"]]
+    assert (await leases.observe()).keys() == {spec.vm for spec in specs} - {"vm1"}
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_lease_is_changed_although_the_call_that_took_it_along_ends(tmp_path: Path, is_cancelled: bool) -> None:
+    frame_filter = CountingFilter(tmp_path, failures=1)
+    leases = HostLeases(LeaseFiles(tmp_path / "leases"), frame_filter)
+    first, second = (asyncio.create_task(leases.ensure(spec)) for spec in numbered_specs(2))
+    while is_cancelled and not (frame_filter.calls and first.cancel()):  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    with pytest.raises(asyncio.CancelledError if is_cancelled else HostError):
+        await first
+    await second
+    assert frame_filter.calls == [["gvm0", "gvm1"], ["gvm1"]]
+    assert list(await leases.observe()) == ["vm1"]
 
 
 @pytest.fixture

@@ -11,12 +11,17 @@ from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subje
 
 
 class HostLeases:
-    """The interface ``Leases``. The filter is changed before the file, so that an interrupted change is repeated."""
+    """The interface ``Leases``. The filter is changed before the files, so that an interrupted change is repeated.
+
+    Changes that wait at the same time are one transaction. When a standby node fails, the leases of all its VMs have to
+    be changed within the few seconds that are left of them.
+    """
 
     def __init__(self, files: LeaseFiles, frame_filter: FrameFilter) -> None:
         self._files = files
         self._filter = frame_filter
         self._lock = asyncio.Lock()
+        self._waiting: dict[object, tuple[str, LeaseSpec | None]] = {}  # by call; None removes the lease of the VM
 
     async def observe(self) -> dict[str, ObservedLease]:
         """See ``Leases``."""
@@ -24,17 +29,35 @@ class HostLeases:
 
     async def ensure(self, spec: LeaseSpec) -> None:
         """See ``Leases``."""
-        async with self._lock:
-            await self._filter.enforce(enforced_subjects((self._files.specs() | {spec.vm: spec}).values()))
-            try:
-                self._files.write_spec(spec)
-            except OSError as error:
-                raise disk_error("directory-refused", str(error.filename), error) from error
+        await self._change(spec.vm, spec)
 
     async def remove(self, vm: str) -> None:
         """See ``Leases``."""
-        async with self._lock:
-            specs = self._files.specs()
-            if specs.pop(vm, None) is not None:
-                await self._filter.enforce(enforced_subjects(specs.values()))
-                self._files.remove(vm)
+        if self._files.spec(vm) is not None:
+            await self._change(vm, None)
+
+    async def _change(self, vm: str, spec: LeaseSpec | None) -> None:
+        """Return when this or another call has made the change. If that one fails, the next one tries it again."""
+        call = object()
+        self._waiting[call] = vm, spec
+        try:
+            await asyncio.sleep(0)  # the other tasks of this round add their changes
+            async with self._lock:
+                if call in self._waiting:
+                    calls = dict(self._waiting)
+                    await self._apply(dict(calls.values()))
+                    for done in calls:
+                        self._waiting.pop(done, None)
+        finally:
+            self._waiting.pop(call, None)
+
+    async def _apply(self, changes: dict[str, LeaseSpec | None]) -> None:
+        await self._filter.enforce(enforced_subjects(filter(None, (self._files.specs() | changes).values())))
+        try:
+            for vm, spec in changes.items():
+                if spec is None:
+                    self._files.remove(vm)
+                else:
+                    self._files.write_spec(spec)
+        except OSError as error:
+            raise disk_error("directory-refused", str(error.filename), error) from error

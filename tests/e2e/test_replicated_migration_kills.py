@@ -171,7 +171,8 @@ def test_killed_qemu_leaves_one_vm_with_its_writes(migration: Migration, side: s
         os.kill(pid, signal.SIGKILL)
     is_sent = stage in ("sent", "completed")
     has_moved = migration.check_result(may_reboot=side == "source" or is_sent)
-    assert has_moved == is_sent or stage == "preparing"  # a guest that starts again in time still moves
+    # The migration can do without the source's QEMU when all is sent, and takes a new one before it has begun.
+    assert has_moved == is_sent or (side == "source" and stage in ("preparing", "paused"))
 
 
 @pytest.mark.parametrize("stage", STAGES)

@@ -10,6 +10,7 @@ import signal
 from pathlib import Path
 
 from girginosvm.core.clock import SystemClock
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
 from girginosvm.core.system import child_process
 from girginosvm.core.system.root import resolve_root
@@ -29,8 +30,9 @@ def main(argv: list[str]) -> int:
     if arguments.parent:
         child_process.exit_with_parent(arguments.parent)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    files = LeaseFiles(Path(resolve_root(arguments.root, os.environ), "run/girginosvm/leases"))
-    guard = Guard(files, NftFrameFilter(), SystemClock(), Logger().bind(process="guard"))
+    runtime_dir = Path(resolve_root(arguments.root, os.environ), "run/girginosvm")
+    files, log = LeaseFiles(runtime_dir / "leases"), Logger().bind(process="guard")
+    guard = Guard(files, NftFrameFilter(), SystemClock(), log, HostShutdown(runtime_dir))
     service_manager.report_ready()
     asyncio.run(service_manager.run_with_watchdog(guard.run()))
     return 0

@@ -12,6 +12,7 @@ import time
 from typing import Final, NoReturn
 
 from girginosvm.core import settings
+from girginosvm.core.clock import Clock, SystemClock
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
@@ -19,6 +20,7 @@ from girginosvm.core.settings import Settings
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon.process import raise_open_file_limit
 from girginosvm.hypervisor import systemd_units
+from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.libvirt.running_guests import Guest, RunningGuests
 
 _POLL_S: Final = 0.5
@@ -120,6 +122,19 @@ class GuestShutdown:
         return time.monotonic() - self._began_s
 
 
+async def wait_for_end_of_grants(files: LeaseFiles, clock: Clock, timeout_s: float) -> None:
+    """Wait until the leases that this host has granted as a standby node have ended, for ``timeout_s`` at most.
+
+    Its guard grants no more, so the other hosts end the protection of their VMs before that. This needs a quorum, and
+    if all hosts go off together it is gone with this one. Their guests could then no longer write, nor shut down.
+    """
+    end_ms = clock.monotonic_ms() + timeout_s * 1000
+    while (now_ms := clock.monotonic_ms()) < end_ms:
+        if not any(files.observe(spec).is_granted(now_ms) for spec in files.specs().values()):
+            return
+        await asyncio.sleep(_POLL_S)
+
+
 def main(argv: list[str]) -> NoReturn:
     """Shut the guests down, and end with 0 if all are off."""
     parser = argparse.ArgumentParser(prog="girginosvm __shut-down-guests", description="Shut all guests down.")
@@ -152,8 +167,12 @@ async def _shut_down(config: Settings, log: Logger) -> bool:
         timeout_s=config.shutdown_timeout,
         with_unmanaged=is_going_off and not await systemd_units.is_active(systemd_units.LIBVIRT_GUESTS_UNIT),
     )
+    began_s = time.monotonic()
     try:
         return await shutdown.run()
     except HostError as error:
         log.error("guests.unknown", detail=f"guests that are still on cannot be shut down: {error.detail}")
         return False
+    finally:
+        left_s = config.shutdown_timeout - (time.monotonic() - began_s)
+        await wait_for_end_of_grants(LeaseFiles(config.runtime_path("leases")), SystemClock(), left_s)

@@ -82,6 +82,10 @@ class Routing(Protocol):
         """Set up these networks, and remove what others have left. Returns why some have failed, by bridge."""
         ...
 
+    async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
+        """Return those of these taps that exist. A tap exists as long as a guest on this host has its interface."""
+        ...
+
     async def tap_faults(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
         """Return what is wrong with bridge, state, MTU or port settings of those of these taps that exist, by tap."""
         ...

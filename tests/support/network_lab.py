@@ -164,6 +164,10 @@ class NetworkNode(Namespace):
         for reconciler in self.reconcilers:
             self.call(run_round, reconciler)
 
+    def notice_guests(self):
+        """Run the round that an event of libvirt starts."""
+        self.call(run_round, next(each for each in self.reconcilers if each.name == "network"))
+
 
 class Guest(Namespace):
     """Configured as cloud-init would do it."""
@@ -241,7 +245,9 @@ class NetworkLab:
         vm = create_vm(self.engine, name, node=node.id, network=network["network"], **fields)["vm"]
         self.engine.run(ReportVm(vm=vm, node=node.id, state="running", observed_generation=1), node=node.id)
         self.reconcile()
-        return Guest(self, node, vm)
+        guest = Guest(self, node, vm)
+        node.notice_guests()
+        return guest
 
     def delete_guest(self, guest):
         guest.node.ip(f"link delete {guest.nic.tap}")

@@ -15,6 +15,7 @@ from girginosvm.features.firewall.handlers import show_firewall
 from girginosvm.features.firewall.queries import CheckPacket, ShowFirewall
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.vpc import CreateVpc
+from tests.support.lab.namespaces import wait_until
 from tests.support.network_lab import ADMIN, OUTSIDE, OUTSIDE6, NetworkLab
 
 DUAL_STACK = {"cidr": "192.0.2.0/24", "cidr6": "2001:db8:1::/64"}
@@ -76,6 +77,24 @@ def routed_addresses_follow_their_vm_and_show_only_the_macs_of_nodes(lab):
     assert lab.nodes[1].mac in lab.outside.ip(f"neighbour show {alone.address}")
     assert_carries(server, client)
     assert "52:54:00" not in lab.outside.run("bridge", "fdb")
+
+
+def node_answers_for_a_routed_address_only_while_it_has_the_guest(lab):
+    network = lab.run(AddNetwork(name="one", bridge="br-one", cidr="198.51.100.77/32", cidr6="2001:db8:ffff::/64"))
+    guest = lab.create_guest(network, firewall="web")
+
+    def answers():
+        lab.outside.ip("neighbour flush dev switch")
+        for address in (guest.address, guest.address6):
+            lab.outside.is_blocked(guest, address, 22)  # asks for the address
+        return [guest.node.mac in lab.outside.ip(f"neighbour show {own}") for own in (guest.address, guest.address6)]
+
+    wait_until(lambda: answers() == [True, True], 60, "the answers of the node")
+    guest.node.ip(f"link delete {guest.nic.tap}")  # as after a boot: the database still has the VM running here
+    guest.node.restart_agent()
+    lab.reconcile()
+    assert guest.node.ip("neighbour show proxy") == ""
+    assert answers() == [False, False]
 
 
 def vpcs_with_the_same_addresses_are_separate(lab):
@@ -169,6 +188,7 @@ def deleted_networks_leave_nothing(lab):
 # By the number of nodes that they need.
 SCENARIOS = {
     routed_addresses_follow_their_vm_and_show_only_the_macs_of_nodes: 2,
+    node_answers_for_a_routed_address_only_while_it_has_the_guest: 1,
     vpcs_with_the_same_addresses_are_separate: 2,
     vpc_follows_its_vm_and_accepts_tunnels_of_nodes_only: 2,
     connections_of_one_network_open_no_firewall_in_another: 1,

@@ -6,6 +6,7 @@ The standby node does not start a VM for ``wait_ms`` after it has granted a leas
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, Literal
 
 import msgspec
@@ -50,6 +51,18 @@ class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):
     def is_fresh(self, now_ms: int) -> bool:
         """Whether this host holds a lease that is not about to end."""
         return self.spec is not None and self.renewed_ms > 0 and now_ms - self.renewed_ms < self.spec.wait_ms * MAX_AGE
+
+    def covers(self, subjects: Iterable[str]) -> bool:
+        """Whether these taps and addresses are cut off when the lease ends, in whichever role it has by then."""
+        return self.spec is None or set(subjects) <= set(self.spec.subjects)
+
+    def may_announce(self, now_ms: int) -> bool:
+        """Whether the host may say that it has the VM. Such frames do not pass the filter that enforces the lease."""
+        return self.spec is None or self.spec.role != "enforce" or self.is_fresh(now_ms)
+
+    def is_granted(self, now_ms: int) -> bool:
+        """Whether the other host still uses the last grant of this one, if it has got it without a delay."""
+        return self.spec is not None and now_ms < self.granted_until_ms - self.spec.wait_ms * (1 - DURATION)
 
     def granted_left_ms(self, now_ms: int, wait_ms: int) -> int:
         """How long the other host may still have a lease, also one from before the boot. Negative afterwards."""

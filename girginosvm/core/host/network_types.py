@@ -69,7 +69,10 @@ class Endpoint(msgspec.Struct, frozen=True):
 
 
 class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What a network needs on a host besides its bridge. ``number`` is unique in the cluster, from 1 to 65535."""
+    """What a network needs on a host besides its bridge. ``number`` is unique in the cluster, from 1 to 65535.
+
+    ``absent`` are the interfaces of this node's VMs that no guest here has. They are not among the ``endpoints``.
+    """
 
     bridge: str
     kind: str
@@ -79,6 +82,7 @@ class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
     cidrs: tuple[str, ...] = ()
     gateways: tuple[str, ...] = ()
     endpoints: tuple[Endpoint, ...] = ()
+    absent: tuple[Endpoint, ...] = ()
 
 
 class RoutingSpec(msgspec.Struct, frozen=True):

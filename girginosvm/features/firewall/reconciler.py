@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.features.context import NodeContext
@@ -16,11 +17,14 @@ from girginosvm.features.firewall.effective_rules import EffectiveRules
 from girginosvm.features.firewall.records import NO_FIREWALL, StoredFirewall
 from girginosvm.features.firewall.rules import OPEN
 from girginosvm.features.network.load_desired import expected_interfaces
+from girginosvm.features.network.records import Interface
+from girginosvm.features.network.service import guest_addresses
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
 # After a migration, how long the other side can continue a TCP connection that this host has not seen yet.
 ADOPTION_MS: Final = 300_000
+_LEASE_CHECK_MS: Final = 250
 _FIREWALLS: Final = """
 SELECT f.*, vm.node, ifnull(r.revision, 0) AS reported, ifnull(r.problem, '') AS problem
 FROM firewall f JOIN vm ON vm.id = f.vm LEFT JOIN firewall_found r ON r.vm = f.vm AND r.node = vm.node
@@ -41,6 +45,7 @@ class _Desired(msgspec.Struct, frozen=True):
 
     filters: dict[InterfaceFilter, str]
     firewalls: dict[str, _Firewall]
+    interfaces: list[Interface]
     now_ms: int
 
 
@@ -61,7 +66,9 @@ class FirewallReconciler:
         queue.keep_running("events", self._follow_events)
         is_reporting = "report" in queue.active()
         desired: _Desired = await self._context.read(self._load)
-        problems = await self._apply(desired)
+        held = _taps_outside_leases(desired.interfaces, await self._context.host.leases.observe())
+        filters = {spec: vm for spec, vm in desired.filters.items() if spec.tap not in held}
+        problems = await self._apply(msgspec.structs.replace(desired, filters=filters))
         reports = [
             FirewallReport(vm, firewall.revision, problems.get(vm, ""))
             for vm, firewall in desired.firewalls.items()
@@ -74,6 +81,7 @@ class FirewallReconciler:
         if reports and not is_reporting:
             queue.submit("report", partial(self._report, tuple(reports[:MAX_REPORTED])))
         left_ms = [firewall.expires_at_ms - desired.now_ms for firewall in desired.firewalls.values()]
+        left_ms += [_LEASE_CHECK_MS] if held else []
         return min((ms / 1000 for ms in left_ms if ms > 0), default=None)
 
     async def _apply(self, desired: _Desired) -> dict[str, str]:
@@ -127,4 +135,17 @@ class FirewallReconciler:
                 rules, adopts = effective.for_host(policy, network.id), nic.vm in self._adopts_until_ms
                 spec = FirewallSpec(rules, network.bridge, network.number, network.kind == "vpc", adopts)
             filters[InterfaceFilter(nic.tap, nic.mac, nic.assigned, spec, firewall.revision)] = nic.vm
-        return _Desired(filters, firewalls, now_ms)
+        return _Desired(filters, firewalls, nics, now_ms)
+
+
+def _taps_outside_leases(nics: list[Interface], leases: dict[str, ObservedLease]) -> set[str]:
+    """Return the taps of new interfaces that the lease of their VM does not have yet.
+
+    They get no filter, and so no guest gets them. It could keep such an interface after its VM was taken over.
+    """
+    return {
+        nic.tap
+        for nic in nics
+        if nic.vm in leases
+        and not leases[nic.vm].covers((nic.tap, *(guest_addresses(nic) if nic.network.kind == "routed" else ())))
+    }

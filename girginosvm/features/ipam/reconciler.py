@@ -87,11 +87,14 @@ class AnnouncementReconciler:
         return interfaces(reader, _RUNNING, self._context.node), requests
 
     async def _announce(self, nics: list[Interface]) -> None:
+        """Announce these interfaces, except those of VMs that the standby node may have taken over."""
+        leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
         specs = tuple(
             Announcement(
                 nic.tap, nic.mac, nic.network.bridge, networks.guest_addresses(nic), nic.network.kind == "routed"
             )
             for nic in nics
+            if nic.vm not in leases or leases[nic.vm].may_announce(now_ms)
         )
         await self._context.host.neighbours.announce(specs, self._context.settings.uplink)
 

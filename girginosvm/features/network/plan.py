@@ -1,11 +1,19 @@
-"""Decides which bridges and taps a node has to change. Pure."""
+"""Decides which bridges and taps a node has to change, and for which addresses it answers. Pure."""
 
 from __future__ import annotations
 
 import msgspec
 
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
-from girginosvm.core.host.network_types import BridgeSpec, HostNetworkUsage, InterfaceFilter, ObservedBridge, TapSpec
+from girginosvm.core.host.network_types import (
+    BridgeSpec,
+    HostNetworkUsage,
+    InterfaceFilter,
+    NetworkSpec,
+    ObservedBridge,
+    RoutingSpec,
+    TapSpec,
+)
 from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.core.host.selftest_names import SELFTEST_BRIDGE
 
@@ -99,3 +107,20 @@ def connectable_taps(
     return tuple(
         spec for spec in taps if (spec.tap, spec.mac) in filtered and (spec.tap, spec.mac, spec.bridge) in running
     )
+
+
+def routing_for_guests(routing: RoutingSpec, macs: frozenset[str]) -> RoutingSpec:
+    """Return the routing in which this node has only those of its routed interfaces that have one of these ``macs``.
+
+    A node answers for an address only while it has the guest. Its database does not prove that: after a boot it may
+    still have VMs here that were taken over, have moved, or were deleted. VPCs need no such care, since what a node has
+    of its own VMs there is not seen outside of it.
+    """
+
+    def split(network: NetworkSpec) -> NetworkSpec:
+        present = tuple(each for each in network.endpoints if each.node or each.mac in macs)
+        absent = tuple(each for each in network.endpoints if not (each.node or each.mac in macs))
+        return msgspec.structs.replace(network, endpoints=present, absent=absent)
+
+    networks = tuple(split(network) if network.kind == "routed" else network for network in routing.networks)
+    return msgspec.structs.replace(routing, networks=networks)

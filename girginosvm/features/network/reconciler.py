@@ -45,7 +45,7 @@ class NetworkReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. A network that fails does not stop the others."""
         queue.keep_running("events", self._follow_events)
-        desired: DesiredNetworks = await self._context.read(partial(load_networks, context=self._context))
+        desired = await self._load()
         was_repaired, now_ms = await self._protect_management(), self._context.clock.monotonic_ms()
         if desired == self._reached and not (was_repaired or self._has_host_changed) and now_ms < self._next_check_ms:
             return (self._next_check_ms - now_ms) / 1000
@@ -58,6 +58,12 @@ class NetworkReconciler:
         self._reached = desired if are_taps_right and not problems else None
         self._next_check_ms = now_ms + int(self.resync_s * 1000)
         return None
+
+    async def _load(self) -> DesiredNetworks:
+        desired: DesiredNetworks = await self._context.read(partial(load_networks, context=self._context))
+        existing = await self._context.host.routing.existing_taps(tuple(spec.tap for spec in desired.taps))
+        macs = frozenset(spec.mac for spec in desired.taps if spec.tap in existing)
+        return msgspec.structs.replace(desired, routing=plans.routing_for_guests(desired.routing, macs))
 
     async def _follow_events(self) -> None:
         async for _ in self._context.host.routing.events():

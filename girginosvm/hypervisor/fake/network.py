@@ -20,6 +20,11 @@ from girginosvm.core.host.network_types import (
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 
+def _existing_taps(state: FakeHostState) -> frozenset[str]:
+    guests = (record.get("live") or {} for record in state.section("domains").values())
+    return frozenset(nic["tap"] for guest in guests for nic in guest.get("nics", ()))
+
+
 class FakeFilter:
     """Rules are in the section ``guards``."""
 
@@ -78,6 +83,9 @@ class FakeRouting:
                 section.update(msgspec.to_builtins(spec))
         return self._problems(spec)
 
+    async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
+        return _existing_taps(self._state).intersection(names)
+
     async def tap_faults(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
         await self._state.apply_faults("routing.tap_faults")
         faults = self._state.section("taps")
@@ -107,7 +115,8 @@ class FakeNeighbours:
         self._state = state
 
     async def announce(self, specs: tuple[Announcement, ...], uplink: str) -> None:
-        await self._record("announce", specs)
+        taps = _existing_taps(self._state)
+        await self._record("announce", tuple(spec for spec in specs if spec.tap in taps))
 
     async def forget(self, addresses: tuple[str, ...]) -> None:
         await self._record("forget", addresses)

@@ -17,6 +17,7 @@ import msgspec
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import HostError
 from girginosvm.core.host import leases
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.host_port import parse_host_port
@@ -45,9 +46,21 @@ def sign(message: LeaseMessage, secret: str) -> bytes:
 
 
 class Guard(asyncio.DatagramProtocol):
-    """The guard of one host. It opens its port with the first lease."""
+    """The guard of one host. It opens its port with the first lease.
 
-    def __init__(self, files: LeaseFiles, frame_filter: FrameFilter, clock: Clock, log: Logger) -> None:
+    It grants nothing once ``shutdown`` has begun. The other hosts then end the protection of their VMs, while this one
+    still has its vote and its copies.
+    """
+
+    def __init__(
+        self,
+        files: LeaseFiles,
+        frame_filter: FrameFilter,
+        clock: Clock,
+        log: Logger,
+        shutdown: HostShutdown | None = None,
+    ) -> None:
+        self._shutdown = shutdown
         self._files = files
         self._filter = frame_filter
         self._clock = clock
@@ -136,7 +149,8 @@ class Guard(asyncio.DatagramProtocol):
         if spec is None or not hmac.compare_digest(data, sign(message, spec.secret)):
             return
         if message.kind == "request" and spec.role == "grant":
-            self._grant(message)
+            if not (self._shutdown and self._shutdown.has_begun()):
+                self._grant(message)
         elif message.kind == "grant" and message.nonce == self._nonce:
             self._unanswered.pop(message.vm, None)
             if not self._unanswered:

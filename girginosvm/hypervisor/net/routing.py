@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
@@ -66,6 +67,10 @@ class KernelRouting:
         problems = self._borrow_parameters(spec, devices) | await _ensure_entries(desired, links) | problems
         self._is_unused = not spec.networks
         return problems
+
+    async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
+        """See ``Routing``."""
+        return frozenset(names).intersection(name for _, name in socket.if_nameindex())
 
     async def tap_faults(self, specs: tuple[TapSpec, ...]) -> dict[str, str]:
         """See ``Routing``."""

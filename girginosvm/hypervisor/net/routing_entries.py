@@ -95,6 +95,9 @@ def _routed_entries(network: NetworkSpec, uplink: str, next_hops: Mapping[str, t
                 targets[target] = route(target, via=via, device=device)
             else:
                 targets[target] = route(target, device=uplink)  # the other node answers for it there
+    # Packets for these end in the bridge, and the host does not answer for them.
+    for own in (ipaddress.ip_interface(text) for endpoint in network.absent for text in endpoint.addresses):
+        targets[str(own.network)] = route(str(own.network), device=network.bridge)
     yield from targets.values()
 
 

@@ -9,6 +9,7 @@ import shutil
 from types import SimpleNamespace
 
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import ControllerManager
@@ -16,6 +17,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.ha.reconciler import FailoverReconciler
 from girginosvm.features.image.service import file_name
+from girginosvm.features.ipam.reconciler import AnnouncementReconciler
 from girginosvm.features.migration.reconciler import MigrationReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
@@ -25,7 +27,7 @@ from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
-from girginosvm.hypervisor.fake.network import FakeFilter, FakeRouting
+from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
 from girginosvm.hypervisor.lease.driver import HostLeases
@@ -35,11 +37,13 @@ from girginosvm.state import sqlite
 from girginosvm.state.reader import Reader
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.simulation.failover.simulated_drivers import MemoryState, NoEffect, SimulatedMigrations
+from tests.support.fake_network import answered_addresses, forget_network, open_taps
 from tests.support.feature_engine import START_MS
 
 RECONCILERS = (
     NetworkReconciler,
     FirewallReconciler,
+    AnnouncementReconciler,
     VmReconciler,
     ReplicaReconciler,
     MigrationReconciler,
@@ -70,6 +74,21 @@ class _SlowDriver:
         return call
 
 
+class _CheckedNeighbours(FakeNeighbours):
+    """An announcement takes the traffic away from the other host, so that one must not have the interface."""
+
+    def __init__(self, node):
+        super().__init__(node.state)
+        self._node = node
+
+    async def announce(self, specs, uplink):
+        await super().announce(specs, uplink)
+        cluster = self._node.cluster
+        for spec in self._state.section("sent")["announce"]:
+            if any(spec["tap"] in cluster.other(self._node).open_taps(vm) for vm in cluster.acknowledged):
+                cluster.violation = cluster.violation or f"the wrong host announces a VM at {cluster.now_s:.2f}"
+
+
 class SimulatedNode:
     """It is also its own clock, which begins at the boot, and is up to 5 % too fast or too slow."""
 
@@ -88,7 +107,8 @@ class SimulatedNode:
         self.wall_offset_ms = 0
         self.output = io.StringIO()
         self._log = Logger(self.output, level="warning")
-        self._leases = LeaseFiles(root / "leases")
+        self.lease_files = LeaseFiles(root / "leases")
+        self.shutdown = HostShutdown(root / "run/girginosvm")
         self._database = SqliteStateMachine(root / "state.db", REGISTRY, self._log, incarnation="test")
         self._reader = sqlite.open_reader(root / "state.db")
         self._controllers = ControllerManager(self._log)
@@ -105,7 +125,8 @@ class SimulatedNode:
         if not self.is_on:
             self.is_on, self._booted_s = True, self.cluster.now_s
         self.agent = self.agent or asyncio.create_task(self._run_agent())
-        self.guard = self.guard or asyncio.create_task(Guard(self._leases, self.frame_filter, self, self._log).run())
+        guard = Guard(self.lease_files, self.frame_filter, self, self._log, self.shutdown)
+        self.guard = self.guard or asyncio.create_task(guard.run())
 
     def kill(self, process):
         if task := getattr(self, process):
@@ -122,7 +143,8 @@ class SimulatedNode:
             with link.edit() as resource:
                 if self.id in resource.copies:
                     resource.copies[self.id].up = False
-        self.state.section("leases").clear()
+        forget_network(self.state)
+        shutil.rmtree(self._root / "run", ignore_errors=True)
         shutil.rmtree(self._root / "leases", ignore_errors=True)
 
     def close(self):
@@ -141,6 +163,12 @@ class SimulatedNode:
         record = self.state.section("domains").get(vm)
         return record if record and record["power"] == "running" else None
 
+    def open_taps(self, vm):
+        return open_taps(self.state, self.frame_filter, vm)
+
+    def answered_addresses(self):
+        return answered_addresses(self.state, self.frame_filter)
+
     async def take_time(self):
         await asyncio.sleep(self.cluster.random.uniform(0.001, 0.03))
         while self.agent_hangs:  # noqa: ASYNC110 - the time is virtual
@@ -150,7 +178,7 @@ class SimulatedNode:
         drivers = {
             "domains": self.domains,
             "replicas": self.replicas,
-            "leases": HostLeases(self._leases, self.frame_filter),
+            "leases": HostLeases(self.lease_files, self.frame_filter),
             "migrations": SimulatedMigrations(self),
             "volumes": FakeVolumes(self.state),
         }
@@ -161,6 +189,7 @@ class SimulatedNode:
             bridges=FakeBridges(self.state),
             filter=FakeFilter(self.state),
             routing=FakeRouting(self.state),
+            neighbours=_CheckedNeighbours(self),
             facts=FakeFacts(self.state),
         )
         self._controllers = controllers = ControllerManager(self._log)
@@ -181,7 +210,8 @@ class SimulatedNode:
         async with asyncio.TaskGroup() as group:
             controllers.start(group, [create(context) for create in RECONCILERS])
             async for _ in self.domains.events():
-                controllers.trigger("vm")
+                for name in ("vm", "network"):
+                    controllers.trigger(name)
 
     async def _read(self, fetch):
         result = fetch(Reader(self._reader))

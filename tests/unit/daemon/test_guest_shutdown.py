@@ -11,11 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from girginosvm.core.clock import SystemClock
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.logger import Logger
 from girginosvm.daemon import guest_shutdown
+from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 from girginosvm.hypervisor.libvirt.running_guests import RunningGuests
 from tests.drivers.domain_drivers import LibvirtTestDriver
@@ -101,3 +104,21 @@ def test_program_acts_except_on_a_witness(tmp_path: Path, settings: str, has_beg
     (tmp_path / "etc/girginosvm/girginosvm.toml").write_text(settings)
     subprocess.run([sys.executable, "-m", "girginosvm", "__shut-down-guests", "--root", tmp_path], cwd=REPO, check=True)
     assert HostShutdown(tmp_path / "run/girginosvm").has_begun() is has_begun
+
+
+@pytest.mark.parametrize(("timeout", "waits"), [("3m", True), ("1s", False)])
+def test_standby_node_waits_for_the_end_of_its_grants_within_the_time_limit(
+    tmp_path: Path, timeout: str, waits: bool
+) -> None:
+    (tmp_path / "etc/girginosvm").mkdir(parents=True)
+    (tmp_path / "etc/girginosvm/girginosvm.toml").write_text(
+        f'libvirt_uri = "test:///default"\nshutdown_timeout = "{timeout}"'
+    )
+    files, clock = LeaseFiles(tmp_path / "run/girginosvm/leases"), SystemClock()
+    spec = LeaseSpec(
+        vm="vm", role="grant", address="", peer_address="", secret="", taps=(), wait_ms=8000 if waits else 7_200_000
+    )
+    files.write_spec(spec)
+    files.record_grant("vm", clock.monotonic_ms() + spec.wait_ms)
+    subprocess.run([sys.executable, "-m", "girginosvm", "__shut-down-guests", "--root", tmp_path], cwd=REPO, check=True)
+    assert files.observe(spec).is_granted(clock.monotonic_ms()) is not waits

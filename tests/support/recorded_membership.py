@@ -37,6 +37,7 @@ from girginosvm.features.membership.commands import (
 )
 from girginosvm.features.membership.join_tokens import RecordJoinToken, RevokeJoinToken
 from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.features.membership.votes import ReportVoters
 from girginosvm.state.row_copies import BroughtRow
 from tests.support.feature_engine import ADMIN
 from tests.support.log_recorder import ADA, HASH, LogRecorder
@@ -49,6 +50,7 @@ SECOND_ADDRESSES = {"address": "192.0.2.11:1995", "api": "192.0.2.11:1996"}
 def record_members(log: LogRecorder) -> None:
     """Nodes join with VMs and are removed. Then the CA is replaced."""
     log.run(ReportMember(member=FIRST, name="m1", **FIRST_ADDRESSES), node=FIRST)
+    log.run(ReportVoters(voters=(FIRST,)), node=FIRST)
     log.expect_refusal("not-your-row", ReportMember(member=SECOND, name="m1", **FIRST_ADDRESSES), node=FIRST)
     log.expect_refusal("member-same", ReportMember(member=SECOND, name="m1", **FIRST_ADDRESSES), node=SECOND)
     log.expect_refusal("last-member", RemoveMember(member=FIRST))

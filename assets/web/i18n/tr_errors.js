@@ -348,6 +348,8 @@ export default {
   "VM {name} is on node {other_name}; the second copy needs another node": "{name} sanal makinesi {other_name} düğümünde; ikinci kopya için başka bir düğüm gerekiyor",
   "{hint}; or add --failover-only, if the VM need not migrate while it runs": "{hint}; ya da sanal makinenin çalışırken taşınması gerekmiyorsa --failover-only ekleyin",
   "the disks of VM {name} are not replicated": "{name} sanal makinesinin diskleri çoğaltılmıyor",
+  "VM {name} stays on node {node}: its host is on, since the copy on {standby} is connected to it": "{name} sanal makinesi {node} düğümünde kalıyor: {standby} üzerindeki kopya ona bağlı olduğuna göre sunucusu açık",
+  "repair the node's connection to the cluster, or switch host {node} off and try again": "düğümün kümeyle bağlantısını onarın ya da {node} sunucusunu kapatıp yeniden deneyin",
   "VM {name} stays on node {node}, which is online": "{name} sanal makinesi, çevrimiçi olan {node} düğümünde kalıyor",
   "if its host has just failed, wait until girginosvm node list shows it as unreachable; to move the VM while it runs: girginosvm vm migrate {name}": "sunucusu az önce arızalandıysa girginosvm node list onu erişilemiyor olarak gösterene kadar bekleyin; sanal makineyi çalışırken taşımak için: girginosvm vm migrate {name}",
   "another node": "başka bir düğüm",

@@ -286,6 +286,7 @@ export default {
   "title.recover-unwritten": "Kurtarma dosyası yazılamıyor ya da okunamıyor",
   "title.refresh-too-early": "Oturum henüz yenilenemez",
   "title.release-differs": "İki servis farklı sürümlerde",
+  "title.replica-connected": "Sanal makinenin sunucusu yedek düğümüne hâlâ bağlı",
   "title.replica-elsewhere": "Sanal makine yalnızca disklerinin diğer kopyasının bulunduğu düğüme taşınabilir",
   "title.replica-exists": "Sanal makinenin disklerinin kopyası zaten var",
   "title.replica-failed": "DRBD bir hata bildirdi",

@@ -53,8 +53,16 @@ MESSAGES: Final = {
     "ha.stopped": "the VM is stopped",
     "ha.migrating": "the VM or its disks are being moved",
     "ha.standby-unreachable": "its standby node {standby} is unreachable",
-    "ha.outdated": "the copy on {standby} may lack its last writes",
-    "ha.few-nodes": "fewer than three nodes are online and can vote; a witness counts",
+    "ha.behind": "the copy on {standby} may lack its last writes",
+    "ha.outdated": "the copy on {standby} may lack its last writes; repair the VM's host, or switch it off and accept "
+    "the loss: girginosvm drbd promote VM --force",
+    "ha.unprotected": "the VM was not protected when {node} failed, so the copy on {standby} may lack its last writes; "
+    "if that host is off, run: girginosvm drbd promote VM",
+    "ha.voters-absent": "the VM was not protected when {node} failed, because a witness or other voting node was away "
+    "({names}), so the copy on {standby} may lack its last writes; if that host is off, run: girginosvm drbd "
+    "promote VM",
+    "ha.few-nodes": "too few voting nodes are online: one more failure would end the quorum; a witness counts",
+    "ha.unsuitable": "{standby} {why}",
     "ha.no-lease": "{node} has no lease from {standby} yet; if this lasts, check the service girginosvm-guard and UDP "
     "port 1995 on both",
     "ha.problem": "{node} cannot protect the VM: {why}",

@@ -14,7 +14,7 @@ from girginosvm.daemon.cluster.identity import NodeAddresses
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
 from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import leader_preference, plan, service, voters
+from girginosvm.features.membership import leader_preference, plan, service, voters, votes
 from girginosvm.features.membership.ca_rotation import StoreCa
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.membership.records import MemberRow
@@ -76,6 +76,7 @@ class MembershipReconciler:
             return _LEADERLESS_INTERVAL_S
         await self._update_election_rank(status, rows)
         await self._report_unreachable_nodes(status)
+        await self._report_voters(status)
         if addresses.member not in removed:  # it would be refused, and a removed leader still has to step down
             await self._publish_own_row(addresses, rows)
         if not has_ca:
@@ -109,6 +110,14 @@ class MembershipReconciler:
         silent_ms = {**status.silent_ms, status.member: 0}
         for node in plan.reachability_changes(domains.keys(), unreachable, silent_ms):
             await self._propose(ReportReachability(node=node, away=node not in unreachable))
+
+    async def _report_voters(self, status: Status) -> None:
+        """As leader, record which members vote. A cluster below feature level 3 does not know that report."""
+        if status.role != "leader" or not status.members:
+            return
+        current = tuple(sorted(status.voters))
+        if await self._query_database(lambda reader: reader.level >= 3 and votes.reported_voters(reader) != current):
+            await self._propose(votes.ReportVoters(voters=current))
 
     async def _publish_own_row(self, addresses: NodeAddresses, rows: tuple[MemberRow, ...]) -> None:
         own_row = next((row for row in rows if row.id == addresses.member), None)

@@ -9,6 +9,7 @@ from girginosvm.core.errors import Conflict, Invalid, NotFound, SafetyCheckFaile
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.ha import legacy
 from girginosvm.features.ha.failover import take_over
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.migration.start import choose_node, start_disk_copy
@@ -182,7 +183,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
 class PromoteReplica(Command, frozen=True, kw_only=True):
     """MAKE SURE THAT THE FAILED HOST IS OFF, or cut off from its network and the other node. Otherwise the VM can run
     twice. The VM starts from the other copy, which has every write that was confirmed to the guest while both copies
-    were connected. When the failed host is back, its copy is brought up to date."""
+    were connected. A VM that was stopped stays off. When the failed host is back, its copy is brought up to date."""
 
     vm: VmRef
     force: Annotated[
@@ -193,13 +194,11 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm, allow_deleting=False)
         if not replicas.uses_replicas(tx, self.vm):
             raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
-        old = nodes.unreachable_name(tx, row.node)
-        if not old:
+        old = nodes.node_name(tx, row.node)
+        if not nodes.unreachable_name(tx, row.node) and not _has_lost_its_copy(tx, row):
             raise SafetyCheckFailed(
                 "node-answers",
-                phrase(
-                    "VM {name} stays on node {node}, which is online", name=row.name, node=nodes.node_name(tx, row.node)
-                ),
+                phrase("VM {name} stays on node {node}, which is online", name=row.name, node=old),
                 hint=phrase(
                     "if its host has just failed, wait until girginosvm node list shows it as unreachable; "
                     "to move the VM while it runs: girginosvm vm migrate {name}",
@@ -207,6 +206,7 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
                 ),
             )
         other = next((node for node in replicas.replica_nodes(tx, self.vm) if node != row.node), "")
+        _require_separated(tx, row, other, force=self.force)
         state = _state_of_copy(tx, self.vm, other)
         if not other or (not self.force and state not in ("up-to-date", "consistent")):
             where = nodes.node_name(tx, other) if other else phrase("another node")
@@ -226,6 +226,37 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
         names = {"name": row.name, "node": nodes.node_name(tx, other), "old": old}
         tx.event("vm.promoted", "vm", self.vm, event_text("vm.promoted", **names))
         return result
+
+
+@since(level=3, before=legacy.has_lost_its_copy)
+def _has_lost_its_copy(tx: Tx, row: Vm) -> bool:
+    """Return whether a VM's node cannot bring its copy up, for example because DRBD does not fit a new kernel.
+
+    No guest can run there, and the node needs an entry of the log before one does.
+    """
+    return replicas.is_copy_down(tx, row.id, row.node)
+
+
+@since(level=3)
+def _require_separated(tx: Tx, row: Vm, standby: str, *, force: bool) -> None:
+    """Refuse a takeover while the standby node is connected to the VM's host, which proves that this host is on.
+
+    The report of an unreachable standby node may be old, so ``force`` overrides that one.
+    """
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
+    if not tx.one(sql, (row.id, standby)) or (force and nodes.unreachable_name(tx, standby)):
+        return
+    node = nodes.node_name(tx, row.node)
+    raise SafetyCheckFailed(
+        "replica-connected",
+        phrase(
+            "VM {name} stays on node {node}: its host is on, since the copy on {standby} is connected to it",
+            name=row.name,
+            node=node,
+            standby=nodes.node_name(tx, standby),
+        ),
+        hint=phrase("repair the node's connection to the cluster, or switch host {node} off and try again", node=node),
+    )
 
 
 def _state_of_copy(tx: Tx, vm: str, node: str) -> str:

@@ -22,7 +22,9 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     without the node; null while it is online. ``protected``: the node writes nothing without the standby node, and
     the VM's interfaces need a lease. ``lease_left_ms``: how long they may still have one. ``failed_nodes``: other nodes
     whose VMs were taken over in the last minute. ``missing_cpu_model`` and ``missing_machine_type``: the VM's, if the
-    standby node does not offer them.
+    standby node does not offer them. ``unmet_needs``: what else placement has against the standby node.
+    ``was_in_sync``: the VM was not protected when its node became unreachable, but is not known to have written alone.
+    ``absent_voters``: the nodes whose absence had ended its protection.
     """
 
     node: str
@@ -43,6 +45,9 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     failed_nodes: int
     missing_cpu_model: str = ""
     missing_machine_type: str = ""
+    unmet_needs: tuple[Message, ...] = ()
+    was_in_sync: bool = False
+    absent_voters: str = ""
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -81,7 +86,7 @@ def obstacles(facts: FailoverFacts, policy: Policy) -> list[Message]:
         (not facts.running, message("ha.stopped")),
         (facts.migrating, message("ha.migrating")),
         (not facts.standby_online, message("ha.standby-unreachable", standby=standby)),
-        (is_outdated, message("ha.outdated", standby=standby)),
+        (is_outdated, _why_outdated(facts)),
         (is_online and not facts.enough_nodes, message("ha.few-nodes")),
         (facts.held, message("ha.flapping", count=policy.flap_threshold)),
         (
@@ -90,8 +95,20 @@ def obstacles(facts: FailoverFacts, policy: Policy) -> list[Message]:
         ),
         (facts.missing_cpu_model, message("ha.cpu-model", standby=standby, model=facts.missing_cpu_model)),
         (facts.missing_machine_type, message("ha.machine-type", standby=standby, type=facts.missing_machine_type)),
+        *((True, message("ha.unsuitable", standby=standby, why=[need])) for need in facts.unmet_needs),
         (facts.address_taken, message("ha.address", standby=standby)),
         (facts.failed_nodes >= policy.max_nodes_per_min, message("ha.rate", count=policy.max_nodes_per_min)),
     )
     reasons = [reason for applies, reason in conditions if applies]
     return reasons if reasons or facts.protected else [message("ha.no-lease", node=facts.node, standby=standby)]
+
+
+def _why_outdated(facts: FailoverFacts) -> Message:
+    """Say why the copy may lack writes, and after a failure how a user can start the VM from it."""
+    if facts.unreachable_ms is None:
+        return message("ha.behind", standby=facts.standby)
+    if not facts.was_in_sync or facts.standby_disk not in ("up-to-date", "consistent"):
+        return message("ha.outdated", standby=facts.standby)
+    if facts.absent_voters:
+        return message("ha.voters-absent", node=facts.node, standby=facts.standby, names=facts.absent_voters)
+    return message("ha.unprotected", node=facts.node, standby=facts.standby)

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.ha import legacy
 from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.records import WatchedVm
+from girginosvm.features.ha.standby import unmet_needs
 from girginosvm.features.migration.start import address_conflict
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import missing_settings
 from girginosvm.features.replica.failover_policy import has_enough_nodes
+from girginosvm.features.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 FLAP_WINDOW_MS: Final = 3_600_000
 _RATE_WINDOW_MS: Final = 60_000
@@ -66,7 +72,7 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
         (now_ms - _RATE_WINDOW_MS, row.node_name),
     )
     missing = missing_settings(host_processor(db, row.standby), processors.get_settings(db, row.id))
-    return FailoverFacts(
+    facts = FailoverFacts(
         node=row.node_name,
         standby=row.standby_name,
         unreachable_ms=None if row.unreachable_at_ms is None else max(0, now_ms - row.unreachable_at_ms),
@@ -85,6 +91,21 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
         failed_nodes=len(failed),
         missing_cpu_model=missing.cpu_model,
         missing_machine_type=missing.machine_type,
+    )
+    return _complete_facts(db, row, facts) if row.standby else facts
+
+
+@since(level=3, before=legacy.complete_facts)
+def _complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> FailoverFacts:
+    """Add what the standby node lacks, and why the VM of an unreachable node was not protected."""
+    facts = msgspec.structs.replace(facts, unmet_needs=unmet_needs(db, get_vm(db, row.id), row.standby))
+    if row.protected or row.unreachable_at_ms is None:
+        return facts
+    wrote_alone = db.value("SELECT wrote_alone FROM replica_set WHERE vm = ?", (row.id,))
+    return msgspec.structs.replace(
+        facts,
+        was_in_sync=not wrote_alone,
+        absent_voters="",
     )
 
 

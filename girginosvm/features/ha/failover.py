@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.features.ha import legacy
 from girginosvm.features.ha.decision import Decision, FailoverFacts, decide
 from girginosvm.features.ha.facts import load_facts, load_vm, recent_failovers
 from girginosvm.features.ha.policy import change_vm
@@ -20,10 +21,11 @@ from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.features.vm import rows
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, request_change
-from girginosvm.features.vm.tasks import cancel_task
+from girginosvm.features.vm.tasks import cancel_task, kept_power
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 KEPT_DECISIONS: Final = 10_000
 
@@ -113,7 +115,7 @@ def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:
 
 def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> OperationStarted:
     """Give a VM to the node that has the other copy of its disks, and start an operation of this ``kind``."""
-    vm, old = row.id, row.node
+    vm, old, power = row.id, row.node, _power_after_takeover(tx, row)
     cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
     row = get_vm(tx, vm)
     # Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to choose.
@@ -124,7 +126,13 @@ def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> Operatio
     discard_guests(tx, row, node)
     rows.assume_state(tx, vm, "stopped", "host failed")
     started = request_change(
-        tx, msgspec.structs.replace(row, node=node), kind, node=node, power="on", stop_mode="", stop_by_ms=0
+        tx, msgspec.structs.replace(row, node=node), kind, node=node, power=power, stop_mode="", stop_by_ms=0
     )
     removals.follow_vm(tx, vm)
     return started
+
+
+@since(level=3, before=legacy.power_after_takeover)
+def _power_after_takeover(tx: Tx, row: Vm) -> str:
+    """Keep a VM off that was stopped, or whose guest has shut itself down."""
+    return kept_power(tx, row)

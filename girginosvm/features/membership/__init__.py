@@ -12,6 +12,7 @@ from girginosvm.features.membership import (
     responses,
     schema,
     service,
+    votes,
 )
 
 MANIFEST: Final = Feature(
@@ -34,6 +35,7 @@ MANIFEST: Final = Feature(
         requests.PreviewRemoval,
         requests.PreviewLeave,
         commands.ReportMember,
+        votes.ReportVoters,
         ca_rotation.ReportCaTrust,
         ca_rotation.StoreCa,
         ca_rotation.OfferCa,

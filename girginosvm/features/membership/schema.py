@@ -53,4 +53,6 @@ CREATE TABLE member_trust (
     SchemaChange(5, "ALTER TABLE join_token ADD COLUMN revoked_at_ms INTEGER;\n"),
     # The leader preference of a lost member, for the case that its host returns under another id.
     SchemaChange(6, "ALTER TABLE member_gone ADD COLUMN lead TEXT NOT NULL DEFAULT '';\n"),
+    # The voters of Raft's configuration, as the leader has last reported them.
+    SchemaChange(7, "CREATE TABLE member_vote (member TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;\n", level=3),
 )

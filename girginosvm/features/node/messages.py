@@ -61,6 +61,7 @@ MESSAGES: Final = {
     "requested",
     "group": "already has {names} of anti-affinity group {group}",
     "group-more": "already has {names} and {more} more VMs of anti-affinity group {group}",
+    "group-standby": "is the standby node of {name} of anti-affinity group {group}",
     "adopted": "had the VM when it was adopted",
     "brought": "joined the cluster with this VM",
     "left": "has the VM now",

@@ -179,9 +179,18 @@ def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple
             {"pool": request.pool, "left": left, "reserve": reserve, "asked": format_size(request.disk_bytes)},
         )
         return "pool-full", message
-    if node.group_members.names and (request.required or node.group_members.is_exclusive):
-        return "group-apart", _group(request.group, node.group_members.names)
+    if conflict := group_conflict(request.group, node.group_members, required=request.required):
+        return "group-apart", conflict
     return "", None
+
+
+def group_conflict(group: str, members: GroupMembers, *, required: bool) -> PlacementMessage | None:
+    """Return why a VM of an anti-affinity group may not share a node with these members, or None if it may."""
+    if not members.names or not (required or members.is_exclusive):
+        return None
+    if members.are_copies:
+        return PlacementMessage("group-standby", {"group": group, "name": members.names[0]})
+    return _group(group, members.names)
 
 
 def _memory_share(request: PlacementRequest, node: Candidate) -> int:

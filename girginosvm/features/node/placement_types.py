@@ -18,10 +18,11 @@ class PoolSpace(msgspec.Struct, frozen=True):
 
 class GroupMembers(msgspec.Struct, frozen=True):
     """The VMs of an anti-affinity group on one node. ``is_exclusive``: one of them must not share its node with others
-    of the group."""
+    of the group. ``are_copies``: the node is only their standby node."""
 
     names: tuple[str, ...] = ()
     is_exclusive: bool = False
+    are_copies: bool = False
 
 
 class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -52,6 +52,12 @@ def addresses(reader: Reader, node: str) -> tuple[str, ...]:
     return _TEXT_LIST.decode(row.addresses) if row else ()
 
 
+def firmwares(db: Database, node: str) -> tuple[str, ...]:
+    """Return the kinds of firmware that a node has reported. There are none before its first report."""
+    row = find_node(db, node)
+    return _TEXT_LIST.decode(row.firmwares) if row else ()
+
+
 def failure_domains(reader: Reader) -> dict[str, str]:
     """Return the failure domain of each node by its ID. It is empty for a node without one."""
     return reader.mapping("SELECT id, ifnull(domain, '') FROM node LEFT JOIN node_domain ON node = id ORDER BY id")
@@ -296,7 +302,7 @@ class _NodeWithLoad(Record, frozen=True, kw_only=True):
     unreachable_since_ms: int | None
 
 
-def _unschedulable_nodes(db: Database) -> dict[str, PlacementMessage]:
+def unschedulable_nodes(db: Database) -> dict[str, PlacementMessage]:
     """Return the nodes that get no new VMs, each with the most important reason."""
     cordons = db.load(Cordon, "SELECT * FROM node_cordon ORDER BY node, holder DESC")
     reasons = {cordon.node: _cordon_reason(cordon) for cordon in cordons}
@@ -308,7 +314,7 @@ def _unschedulable_nodes(db: Database) -> dict[str, PlacementMessage]:
 def _candidates(
     db: Reader | Tx, local_node: str, pools: Mapping[str, PoolSpace], group_members: Mapping[str, GroupMembers]
 ) -> tuple[Candidate, ...]:
-    unschedulable = _unschedulable_nodes(db)
+    unschedulable = unschedulable_nodes(db)
     rows = db.load(
         _NodeWithLoad,
         "SELECT id, name, node.memory_bytes, reserve_bytes, firmwares, reported_at_ms, "

@@ -53,6 +53,7 @@ STORED_MESSAGES: Final = {
     "pool-full": "has pool {pool} with {left} left above its reserve of {reserve}, {asked} asked",
     "group": "has {names} of the anti-affinity group {group}",
     "group-more": "has {names} and {more} more of the anti-affinity group {group}",
+    "group-standby": "is the standby node of {name} of anti-affinity group {group}",
     "adopted": "had it when it was adopted",
     "brought": "brought it into the cluster",
     "left": "has the VM now",

@@ -1,12 +1,12 @@
 """Reads the cluster's settings for failover, which decide whether replicas are protected. ``ha`` changes them."""
 
-from typing import Annotated, Final
+from typing import Annotated
 
 import msgspec
 
+from girginosvm.features.membership.votes import count_votes
 from girginosvm.state.records import Database
 
-_MIN_NODES: Final = 3
 Positive = Annotated[int, msgspec.Meta(ge=1, le=2**31)]
 
 
@@ -31,7 +31,4 @@ def load_policy(db: Database) -> Policy:
 def has_enough_nodes(db: Database) -> bool:
     """Whether the cluster can keep its quorum when one more node fails. Otherwise protection would only do harm: no VM
     could fail over, and each would wait for its writes when its standby node fails."""
-    count = db.value(
-        "SELECT count(*) FROM member WHERE state = 'member' AND drained = 0 AND id NOT IN (SELECT node FROM node_away)"
-    )
-    return bool(count >= _MIN_NODES)
+    return count_votes(db).has_spare

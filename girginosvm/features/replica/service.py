@@ -88,6 +88,15 @@ def names_of_vms_to_take_over(db: Reader | Tx, node: str) -> tuple[str, ...]:
     return tuple(rows)
 
 
+def is_copy_down(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node has reported that it cannot bring its copy up: it has neither disk nor connection."""
+    sql = (
+        "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary = 0 AND disk = 'missing' "
+        "AND connection <> 'connected'"
+    )
+    return db.one(sql, (vm, node)) is not None
+
+
 def end_protection(tx: Tx, vm: str) -> None:
     """Forbid a failover until the VM's node has checked everything again."""
     if row := tx.one("SELECT name FROM replica_set WHERE vm = ? AND protected = 1", (vm,)):

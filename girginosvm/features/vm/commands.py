@@ -269,7 +269,8 @@ class CreateVm(Command, frozen=True, kw_only=True):
         if self.node:
             nodes.get_node(tx, self.node)
         request = placement_request(tx, self, hardware, pool.name)
-        return nodes.place(tx, request, pool.nodes, group_members_by_node(tx, self.project, self.anti_affinity))
+        members = group_members_by_node(tx, self.project, self.anti_affinity, with_copies=True)
+        return nodes.place(tx, request, pool.nodes, members)
 
 
 @action(

@@ -1,8 +1,11 @@
-"""What version 1 of the commands for VMs does differently. Old log entries must give the same rows."""
+"""What old versions of the commands for VMs do differently. Old log entries must give the same rows."""
+
+from typing import Any
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.records import Vm
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 
@@ -21,3 +24,8 @@ def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None
     if tx.one("SELECT 1 FROM vm_disk WHERE path = ?", (path,)):
         raise Conflict("disk-taken", phrase("{path} is a disk of another VM", path=path))
     tx.insert("vm_disk", vm=vm, n=n, path=path, **columns)
+
+
+def on_other_nodes(db: Reader | Tx, rows: list[Any], sql: str) -> list[Any]:
+    """Count a VM of an anti-affinity group on its own node only."""
+    return []

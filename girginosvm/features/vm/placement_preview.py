@@ -72,9 +72,8 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         pool = storage.pool_capacity(reader, self.pool)
         create = CreateVm(name="", **msgspec.structs.asdict(self))
         request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
-        result = nodes.preview_placement(
-            reader, request, pool.nodes, group_members_by_node(reader, self.project, self.anti_affinity)
-        )
+        members = group_members_by_node(reader, self.project, self.anti_affinity, with_copies=True)
+        result = nodes.preview_placement(reader, request, pool.nodes, members)
         candidates = result.candidates
         return PlacementPreview(
             node=candidates[0].name if result.node else "",

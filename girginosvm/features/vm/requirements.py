@@ -31,7 +31,7 @@ def with_requirements(
     excluded, in_huge_pages = dict(request.excluded), set()
     if options.secure_boot or options.tpm:
         for node, capabilities in capabilities_by_node(db).items():
-            if reason := _missing_firmware(capabilities.host, options):
+            if reason := _missing_option(capabilities.host, options):
                 excluded[node] = ("firmware-missing", reason)
     for node, offer in (pinnings.offers(db, demand, vm) if demand else {}).items():
         if isinstance(offer, PlacementMessage):
@@ -50,15 +50,23 @@ def with_processor(
     )
 
 
-def _missing_firmware(host: HostCapabilities, options: VmOptions) -> PlacementMessage | None:
+def _missing_option(host: HostCapabilities, options: VmOptions) -> PlacementMessage | None:
     if options.secure_boot and not host.has_secure_boot:
         return PlacementMessage("secure-boot")
     return PlacementMessage("tpm") if options.tpm and not host.has_tpm else None
 
 
+def missing_firmware(db: Reader | Tx, node: str, firmware: str, options: VmOptions) -> PlacementMessage | None:
+    """Return which of firmware, Secure Boot and TPM a node lacks for a VM, or None."""
+    firmwares = nodes.firmwares(db, node)
+    if firmwares and firmware not in firmwares:
+        return PlacementMessage("firmware", {"firmware": firmware.upper()})
+    return _missing_option(capabilities_by_node(db)[node].host, options) if options.secure_boot or options.tpm else None
+
+
 def require_firmware(tx: Tx, node: str, options: VmOptions) -> None:
     """Raise Conflict ``firmware-missing`` if the node lacks Secure Boot or a TPM."""
-    if reason := _missing_firmware(capabilities_by_node(tx)[node].host, options):
+    if reason := _missing_option(capabilities_by_node(tx)[node].host, options):
         raise Conflict(
             "firmware-missing", phrase("node {node} {reason}", node=nodes.node_name(tx, node), reason=reason.message)
         )

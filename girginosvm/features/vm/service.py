@@ -122,27 +122,47 @@ def disk_bytes(disk_gb: int, min_disk_gb: int) -> int:
 
 
 class _GroupMember(Record, frozen=True, kw_only=True):
+    id: str
     node: str
     name: str
     anti_affinity_soft: bool
 
 
-def group_members_by_node(db: Reader | Tx, project: str, group: str) -> dict[str, GroupMembers]:
-    """The VMs of an anti-affinity group, by node. Those that are being deleted count, too."""
+def group_members_by_node(
+    db: Reader | Tx, project: str, group: str, *, without_vm: str = "", with_copies: bool = False
+) -> dict[str, GroupMembers]:
+    """Return the VMs of an anti-affinity group, by node. Those that are being deleted, or are arriving, count too.
+
+    ``with_copies`` adds each replicated VM to its standby node, for a VM that would stand in the way of a failover.
+    """
     if not group:
         return {}
-    members: dict[str, GroupMembers] = {}
     rows = db.load(
         _GroupMember,
-        "SELECT node, name, anti_affinity_soft FROM vm WHERE project = ? AND anti_affinity = ? AND anti_affinity <> '' "
-        "ORDER BY name, id",
-        (project, group),
+        "SELECT id, node, name, anti_affinity_soft FROM vm WHERE project = ? AND anti_affinity = ? "
+        "AND anti_affinity <> '' AND id <> ? ORDER BY name, id",
+        (project, group, without_vm),
     )
-    for row in rows:
-        others = members.get(row.node, GroupMembers())
+    present = dict.fromkeys((*rows, *_on_other_nodes(db, rows, "SELECT target FROM vm_migration WHERE vm = ?")))
+    standby_sql = "SELECT node FROM replica WHERE vm = ? AND removing = 0 ORDER BY node"
+    copies = _on_other_nodes(db, rows, standby_sql) if with_copies else []
+    members: dict[str, GroupMembers] = {}
+    for row in (*present, *(copy for copy in copies if copy not in present)):
+        others = members.get(row.node, GroupMembers(are_copies=row not in present))
         is_exclusive = others.is_exclusive or not row.anti_affinity_soft
-        members[row.node] = GroupMembers((*others.names, row.name), is_exclusive)
+        members[row.node] = GroupMembers((*others.names, row.name), is_exclusive, others.are_copies)
     return members
+
+
+@since(level=3, before=legacy.on_other_nodes)
+def _on_other_nodes(db: Reader | Tx, rows: list[_GroupMember], sql: str) -> list[_GroupMember]:
+    """Return each VM once for each node besides its own that ``sql`` selects for its ID."""
+    return [
+        msgspec.structs.replace(row, node=node)
+        for row in rows
+        for node in db.column(sql, (row.id,))
+        if node != row.node
+    ]
 
 
 def vm_locations(reader: Reader) -> dict[str, VmLocation]:

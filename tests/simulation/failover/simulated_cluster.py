@@ -18,6 +18,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ha.policy_commands import ArmHa
 from girginosvm.features.image.commands import ReportImage
+from girginosvm.features.membership.votes import ReportVoters
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
 from girginosvm.features.vm.desired_state import tap_name
@@ -58,6 +59,7 @@ class SimulatedCluster:
         for member, name in ((FIRST, "first"), (SECOND, "second"), (THIRD, "third")):
             add_member(self.engine, member, name)
             add_pool(self.engine, member)
+        self.engine.run(ReportVoters(voters=(FIRST, SECOND, THIRD)))
         self.first = SimulatedNode(self, FIRST, directory / "first")
         self.second = SimulatedNode(self, SECOND, directory / "second")
         self.nodes = (self.first, self.second)
@@ -169,12 +171,13 @@ class SimulatedCluster:
 
     def _run_leader(self):
         reached = [node for node in self.nodes if self.reaches_leader(node)]
-        self._contact_s |= {node.id: self.now_s for node in reached}
-        for node in self.nodes if reached else ():
-            is_away = (self.now_s - self._contact_s[node.id]) * 1000 >= UNREACHABLE_AFTER_MS
-            if is_away != (node.id in self._away):
-                self._away ^= {node.id}
-                self.run(ReportReachability(node=node.id, away=is_away))
+        voters = [*([THIRD] if self.witness_is_on else []), *(node.id for node in reached)]  # the first one leads
+        self._contact_s |= dict.fromkeys(voters, self.now_s)
+        for member in (FIRST, SECOND, THIRD) if reached else ():
+            is_away = (self.now_s - self._contact_s[member]) * 1000 >= UNREACHABLE_AFTER_MS
+            if is_away != (member in self._away):
+                self._away ^= {member}
+                self.run(ReportReachability(node=member, away=is_away), voters[0])
         for node in reached:
             node.catch_up()
 

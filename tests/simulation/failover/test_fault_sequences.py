@@ -82,9 +82,10 @@ async def cause_random_faults(cluster):
         "repair": partial(repair, cluster),
         "repair-node": lambda: repair_node(random.choice(cluster.nodes)),
         "repair-links": lambda: cluster.set_cuts(link for link in sorted(cluster.cuts) if random.random() < 0.5),
+        "repair-witness": lambda: setattr(cluster, "witness_is_on", True),
         "request": send_request,
     }
-    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 8]
+    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 8]
     for name in random.choices(list(actions), weights, k=25):
         cluster.steps.append(f"{cluster.now_s:.2f} {name}")
         actions[name]()

@@ -40,7 +40,6 @@ def test_vm_that_cannot_start_after_failover_can_return_to_its_repaired_host():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="the promotion is accepted, and then no host answers for the VM", raises=AssertionError)
 def test_promotion_does_not_stop_vm_that_its_standby_node_sees_running():
     async def scenario(cluster):
         vm = await cluster.create_vm()
@@ -55,7 +54,6 @@ def test_promotion_does_not_stop_vm_that_its_standby_node_sees_running():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="a promotion always starts the VM", raises=AssertionError)
 def test_stopped_vm_of_lost_host_stays_off_when_it_is_taken_over():
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -55,7 +55,6 @@ def test_vms_that_fit_on_no_single_node_get_different_standby_nodes():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="a copy does not count as a member of an anti-affinity group", raises=AssertionError)
 def test_failover_keeps_strict_group_apart_unless_the_drill_warns():
     async def scenario(cluster):
         vm = await cluster.create_vm("db1", anti_affinity="db")
@@ -71,7 +70,6 @@ def test_failover_keeps_strict_group_apart_unless_the_drill_warns():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="the standby node is checked only when it is chosen", raises=AssertionError)
 def test_drill_promises_no_failover_to_node_that_lacks_the_firmware():
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -15,7 +15,7 @@ LEFT_OUT = {
     "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},
     "keys, votes and releases of the cluster concern no VM": {
         *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),
-        *("OrderLead", "ReportRelease", "RaiseLevel"),
+        *("OrderLead", "ReportRelease", "RaiseLevel", "ReportVoters"),
     },
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},

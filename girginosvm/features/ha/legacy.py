@@ -1,0 +1,31 @@
+"""What failover does differently at feature level 2. Old log entries must give the same rows."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.features.ha.decision import FailoverFacts
+from girginosvm.features.ha.records import WatchedVm
+from girginosvm.features.vm.records import Vm
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+
+def complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> FailoverFacts:
+    """Add no facts. A recorded decision has counted the members that are online, and not their votes."""
+    if isinstance(db, Reader):
+        return facts
+    count = db.value(
+        "SELECT count(*) FROM member WHERE state = 'member' AND drained = 0 AND id NOT IN (SELECT node FROM node_away)"
+    )
+    return msgspec.structs.replace(facts, enough_nodes=count >= 3)
+
+
+def power_after_takeover(tx: Tx, row: Vm) -> str:
+    """Start each VM that is taken over."""
+    return "on"
+
+
+def has_lost_its_copy(tx: Tx, row: Vm) -> bool:
+    """Take no VM over from a node that is online."""
+    return False

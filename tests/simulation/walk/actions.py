@@ -135,7 +135,8 @@ def _add_pool(c):
 def _add_network(c):
     c.at_most(4, "ListNetworks")
     number = c.number()
-    return {"name": f"net{number}", "bridge": f"br{number}", "cidr": f"10.{number // 250 + 1}.{number % 250}.0/24"}
+    fields = {"name": f"net{number}", "bridge": f"br{number}", "cidr": f"10.{number // 250 + 1}.{number % 250}.0/24"}
+    return fields | c.one({}, {"kind": "routed"})
 
 
 def _create_vpc(c):

@@ -6,6 +6,7 @@ from collections import Counter
 from pathlib import Path
 
 from girginosvm.core.parsing.units import GIB, MIB
+from tests.support.fake_network import answered_addresses
 
 
 def running_operations(cluster):
@@ -24,7 +25,7 @@ def find_violations(cluster):
     violations += _check_leases(cluster)
     for node in cluster.nodes:
         audit = _NodeAudit(cluster, node)
-        found = (*audit.domains(), *audit.files(), *audit.network(), *audit.bookings())
+        found = (*audit.domains(), *audit.files(), *audit.network(), *audit.addresses(), *audit.bookings())
         violations += [f"{violation} ({node.name})" for violation in found]
         # That of an evacuation is no fault: it tells the user why a VM has no other node.
         errors = [error for error in node.controllers.current_errors() if not error.startswith("evacuation:")]
@@ -112,6 +113,21 @@ class _NodeAudit:
         used = {nic.network for vm in vms for nic in vm.nics}  # a node has a VPC only while it needs it
         networks = [each for each in self._cluster.list("ListNetworks") if each.kind != "vpc" or each.name in used]
         yield from _compare("bridges", self._section("bridges").keys(), [network.bridge for network in networks])
+
+    def addresses(self):
+        """The host answers for the routed addresses of its guests only. A lease has all interfaces of its guest."""
+        routed = {each.name for each in self._cluster.list("ListNetworks") if each.kind == "routed"}
+        answered = []
+        for vm in self._defined:
+            taps = {nic.tap for nic in guest.nics} if (guest := self._host.guest(vm.id)) else set()
+            addresses = [nic.address for nic in vm.nics if nic.network in routed and nic.tap in taps]
+            answered += addresses
+            if (lease := self._host.lease_files.spec(vm.id)) and lease.role == "enforce":
+                for subject in sorted({*taps, *addresses} - set(self._section("leases")["enforced"])):
+                    yield f"answers: {subject} of {vm.name} would outlast its lease"
+            for tap in sorted(tap for tap in taps if not self._host.frame_filter.passes_frames(tap)):
+                yield f"answers: {tap} of {vm.name} is cut off"
+        yield from _compare("answers", answered_addresses(self._host.state, self._host.frame_filter), answered)
 
     def bookings(self):
         """The node has booked what its domains and volumes may use."""

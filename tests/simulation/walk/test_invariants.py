@@ -1,6 +1,6 @@
 """Each invariant notices damage that the product does not repair."""
 
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -53,6 +53,13 @@ async def forget_requester(run):
         await step(run, "CreateSnapshot", vm="web", name="one")
 
 
+async def answer_without_guest(run):
+    await step(run, "AddNetwork", name="public", bridge="br-public", kind="routed", cidr="10.9.0.0/24", firewall="open")
+    await step(run, "AddInterface", vm="web", network="public", address="10.9.0.9")
+    run.cluster.node("h1").host.routing.existing_taps = AsyncMock(side_effect=frozenset)
+    await run.do("StopVm", vm="web", force=True)
+
+
 @pytest.mark.parametrize(
     ("damage", "violation"),
     [
@@ -62,6 +69,7 @@ async def forget_requester(run):
         (migrate_without_data, "markers: disk 0 of web has '' instead of"),
         (empty_retained_disk, "markers: disk 0 of web was to be retained"),
         (stop_agent_for_good, "operations: vm.stop of web still runs"),
+        (answer_without_guest, "answers: 10.9.0.9 is in no list"),
         (forget_requester, "events: vm.snapshot-created names h1 instead of a user"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),

@@ -79,6 +79,11 @@ class Copy(msgspec.Struct, frozen=True, kw_only=True):
     reset: Mapping[str, Value] = {}
     # ``store(tx, row)`` writes a copy, which is a dictionary by column. Without it, the copy is inserted.
     store: Callable[[Any, dict[str, Any]], object] | None = None
+    # An SQL condition for the rows to copy, if not all of the VM.
+    where: str = "true"
+    # For work in progress, which a join waits for. Only a node that has lost its cluster, and so can finish nothing,
+    # brings such rows along.
+    wait: Block | None = None
     level: int = 1
 
 

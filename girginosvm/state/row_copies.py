@@ -36,7 +36,7 @@ def clone_rows(tx: Tx, source: str, clone: str) -> None:
     originals = [
         (holding.table, rule, row)
         for holding, rule in _copied_tables(tx, tx.holdings, lambda holding: holding.clone)
-        for row in _rows_of(tx, holding.table, source)
+        for row in _rows_of(tx, holding.table, rule, source)
     ]
     new_ids = {row["id"]: tx.new_id() for _, _, row in originals if "id" in row}
     for table, rule, row in originals:
@@ -47,10 +47,16 @@ def clone_rows(tx: Tx, source: str, clone: str) -> None:
 def join_obstacles(reader: Reader, holdings: Iterable[Holding], node: str) -> Iterator[removals.Obstacle]:
     """Yield the reasons for which the VMs of a node cannot be brought into another cluster now."""
     for holding in holdings:
-        if isinstance(rule := holding.join, Block) and removals.applies(reader, holding.table, rule.level):
+        rule = holding.join.wait if isinstance(holding.join, Copy) else holding.join
+        if isinstance(rule, Block) and removals.applies(reader, holding.table, rule.level):
             condition = rule.where or "vm IN (SELECT id FROM vm WHERE node = ?1)"
             if obstacle := removals.check(reader, holding.table, rule, condition, "node", node):
                 yield obstacle
+
+
+def work_tables(holdings: Iterable[Holding]) -> frozenset[str]:
+    """Return the tables whose rows in a join are work in progress."""
+    return frozenset(holding.table for holding in holdings if isinstance(holding.join, Copy) and holding.join.wait)
 
 
 def rows_to_bring(
@@ -66,7 +72,7 @@ def rows_to_bring(
             network=reader.value("SELECT name FROM network WHERE id = ?", (row.get("network"),)) or "",
         )
         for holding, rule in _copied_tables(reader, holdings, lambda holding: holding.join)
-        for row in _rows_of(reader, holding.table, vm)
+        for row in _rows_of(reader, holding.table, rule, vm)
     )
 
 
@@ -113,10 +119,10 @@ def _copied_tables(
             yield holding, rule
 
 
-def _rows_of(db: Reader | Tx, table: str, vm: str) -> list[Row]:
+def _rows_of(db: Reader | Tx, table: str, rule: Copy, vm: str) -> list[Row]:
     """Return the rows of a VM in a table, sorted by all columns, which is the same order on every node."""
     positions = ", ".join(str(n + 1) for n in range(len(db.column_names(table))))
-    return db.all(f"SELECT * FROM {table} WHERE vm = ? ORDER BY {positions}", (vm,))
+    return db.all(f"SELECT * FROM {table} WHERE vm = ? AND ({rule.where}) ORDER BY {positions}", (vm,))
 
 
 def _store(tx: Tx, table: str, rule: Copy, values: Row) -> None:

@@ -84,7 +84,7 @@ def test_each_table_is_declared_once_by_the_feature_that_creates_it() -> None:
 def test_rules_fit_their_table(holding: Holding, tables: apsw.Connection) -> None:
     """A wrong name would otherwise show only when a user deletes something."""
     rules = [(kind, rule) for kind in KINDS for rule in holding.rules(kind)]
-    for kind, rule in (*rules, ("vm", holding.join), ("vm", holding.move)):
+    for kind, rule in (*rules, ("vm", getattr(holding.join, "wait", holding.join)), ("vm", holding.move)):
         if isinstance(rule, Block | Delete):
             selected = rule.named_by if isinstance(rule, Block) else "*"
             sql = f"SELECT {selected} FROM {holding.table} WHERE {rule.where or f'{kind} = ?1'}"
@@ -98,8 +98,8 @@ def test_rules_fit_their_table(holding: Holding, tables: apsw.Connection) -> Non
 def test_rows_that_a_join_copies_have_only_references_that_it_translates(tables: apsw.Connection) -> None:
     """It finds the IDs of the other cluster for the columns ``node``, ``pool`` and ``network``, and for no others."""
     copied = {holding.table for holding in REGISTRY.holdings if isinstance(holding.join, Copy)}
-    assert copied
-    assert [(table, column) for table, column, kind in references(tables) if table in copied and column != kind] == []
+    others = [(table, column) for table, column, kind in references(tables) if table in copied and column != kind]
+    assert others == [("vm_migration", "source"), ("vm_migration", "target")]  # its ``store`` sets them
 
 
 def test_rows_that_a_join_copies_have_only_texts_and_integers(tables: apsw.Connection) -> None:

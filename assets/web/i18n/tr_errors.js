@@ -688,6 +688,8 @@ export default {
   "the target was removed from the cluster": "hedef düğüm kümeden çıkarıldı",
   "these VMs have it in their drive": "şu sanal makinelerin sürücüsünde takılı",
   "these VMs are rebuilt from it, or get it in their drive": "şu sanal makineler ondan yeniden kuruluyor ya da sürücülerine takılıyor",
+  "these VMs are being deleted": "şu sanal makineler siliniyor",
+  "the VM was being cloned or deleted, and the cluster cannot continue that": "sanal makine klonlanıyor ya da siliniyordu; küme bu işi sürdüremiyor",
   "these VMs are being changed": "şu sanal makineler değiştiriliyor",
   "these VMs are moving to it": "şu sanal makineler oraya taşınıyor",
   "the disks of these VMs are moving into it": "şu sanal makinelerin diskleri oraya taşınıyor",

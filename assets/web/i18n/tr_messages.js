@@ -411,6 +411,7 @@ export default {
   "says.event.vm.reboot-asked": "{name} sanal makinesinin yeniden başlatılması istendi",
   "says.event.vm.reboot-asked.reset": "{name} sanal makinesinin sıfırlanması istendi",
   "says.event.vm.brought": "{name} sanal makinesi düğümüyle birlikte kümeye katıldı",
+  "says.event.vm.brought.partly": "{name} sanal makinesi düğümüyle birlikte kümeye katıldı, ancak şu veriler çok büyüktü: {tables}",
   "says.event.vm.request-expired": "{name} sanal makinesi için verilen isteğin süresi doldu, istek iptal edildi: {what}",
   "says.event.vm.migration-asked": "{name} sanal makinesinin {source} düğümünden {target} düğümüne taşınması istendi",
   "says.event.vm.migration-cancelled": "{name} sanal makinesinin taşınmasının iptali istendi",

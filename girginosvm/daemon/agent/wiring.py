@@ -27,6 +27,7 @@ from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.password_verifier import check_new_password
 from girginosvm.daemon.api.uploads import ImageUploads
 from girginosvm.daemon.cluster.identity import NodeIdentity
+from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.daemon.cluster.recover import RecoveryService
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.diagnostics.doctor import Doctor
@@ -91,12 +92,13 @@ def build_components(
 ) -> Components:
     """Create everything that depends on the node's identity. ``restart`` restarts the agent."""
     hashing_limiter, leader_contact = HashingLimiter(), LeaderContact(base.raft_client.status, base.clock)
-    executor = _build_executor(base, identity.member, keyring, hashing_limiter, leader_contact)
+    gate = ProposalGate(base.raft_client.propose)
+    executor = _build_executor(base, identity.member, keyring, hashing_limiter, leader_contact, gate)
     propose = _node_proposer(
         executor, Actor(kind="node", id=f"node:{identity.member}", name=base.node_name, role=Role.ADMIN)
     )
     certificates = CertificateStore(base.config.path("pki"), uri=member_uri(identity.cluster, identity.member))
-    membership = _build_membership(base, identity, keyring, propose, certificates, restart)
+    membership = _build_membership(base, identity, keyring, propose, certificates, restart, gate)
     reporter = Reporter(propose)
     peers = PeerClient(
         lambda node: base.readers.read(lambda reader: api_address_of(reader, node)),
@@ -181,6 +183,7 @@ def _build_membership(
     propose: Propose,
     certificates: CertificateStore,
     restart: Callable[[], None],
+    gate: ProposalGate,
 ) -> MembershipService:
     return MembershipService(
         config=base.config,
@@ -196,6 +199,7 @@ def _build_membership(
         identity=identity,
         name=base.node_name,
         log_clock=base.log_clock,
+        gate=gate,
     )
 
 
@@ -253,7 +257,12 @@ def _build_installation(base: Dependencies, membership: MembershipService, propo
 
 
 def _build_executor(
-    base: Dependencies, member: str, keyring: Keyring, hashing_limiter: HashingLimiter, leader_contact: LeaderContact
+    base: Dependencies,
+    member: str,
+    keyring: Keyring,
+    hashing_limiter: HashingLimiter,
+    leader_contact: LeaderContact,
+    gate: ProposalGate,
 ) -> Executor:
     async def viewpoint() -> Viewpoint:
         return Viewpoint(member, await leader_contact.is_isolated())
@@ -261,7 +270,7 @@ def _build_executor(
     return Executor(
         REGISTRY,
         base.readers,
-        base.raft_client.propose,
+        gate.propose,
         keyring=keyring,
         hash_password=hash_password,
         clock=base.clock,

@@ -20,6 +20,7 @@ from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.cluster.identity import NodeAddresses, NodeIdentity
 from girginosvm.daemon.cluster.join_token import ca_fingerprint
 from girginosvm.daemon.cluster.node_import import build_import_plan, node_inventory
+from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.features.context import ReadFn
 from girginosvm.features.join import export
 from girginosvm.features.membership import requests, responses, service
@@ -50,6 +51,7 @@ class JoinHandler:
         log: Logger,
         decrypt: Callable[[str], str],
         restart: Callable[[], None],
+        gate: ProposalGate,
     ) -> None:
         self._config = config
         self._identity = identity
@@ -60,6 +62,7 @@ class JoinHandler:
         self._log = log
         self._decrypt = decrypt
         self._restart = restart
+        self._gate = gate
         self._in_progress = False
 
     @property
@@ -90,6 +93,7 @@ class JoinHandler:
             result = await self._run_join(request, addresses, removed=removed, is_alone=not others)
         except BaseException:
             self._in_progress = False
+            self._gate.open()
             raise
         # After a join it stays set until the restart: another request would be admitted under another member id, which
         # would replace the one that this node is about to use.
@@ -111,14 +115,14 @@ class JoinHandler:
         context = client.pinned_context(await _fetch_ca(request.center, token_fingerprint))
         admission = await self._admission_request(request.token, addresses)
         answer = await _request_admission(request.center, admission, context)
-        # A node that has lost its cluster can neither finish its work nor change its VMs, so it would wait for ever.
+        # A node that has lost its cluster can neither finish its work nor change its VMs, so it brings it along.
         conflicts = (*answer.conflicts, *(await self._own_conflicts(addresses.member) if is_alone else ()))
         archive = f"{addresses.cluster}-{self._clock.wall_ms()}"
         result = responses.JoinResult(
             member=admission.member,
             cluster=answer.cluster,
             nodes=answer.nodes,
-            brings=admission.brought.text,
+            brings="; ".join((admission.brought.text, *(() if is_alone else await self._left_out(addresses.member)))),
             conflicts=conflicts,
             archive=str(self._config.path("archive", archive)),
         )
@@ -140,6 +144,14 @@ class JoinHandler:
                 ),
                 hint="--confirm",
             )
+        # Work may have begun since the check. From here on the database stays as the import plan will have it.
+        self._gate.close()
+        if is_alone:
+            await self._gate.wait_until_idle()
+            if conflicts := await self._own_conflicts(addresses.member):
+                raise Conflict("join-conflicts", "; ".join(conflicts), hint=_CONFLICTS_HINT)
+        inventory = await self._query_database(lambda reader: node_inventory(reader, addresses.member))
+        admission = msgspec.structs.replace(admission, brought=inventory)
         await self._complete_join(request.center, admission, context, archive)
         return Result(value=result, status=202)
 
@@ -149,6 +161,13 @@ class JoinHandler:
             lambda reader: export.obstacles(reader, REGISTRY.holdings, node, self._decrypt)
         )
         return tuple(obstacle.text for obstacle in obstacles)
+
+    async def _left_out(self, node: str) -> tuple[str, ...]:
+        """What stays in the archive if the node joins all the same."""
+        texts: tuple[Message, ...] = await self._query_database(
+            lambda reader: export.data_left_out(reader, REGISTRY.holdings, node, self._decrypt)
+        )
+        return tuple(text.text for text in texts)
 
     async def _admission_request(self, token: str, addresses: NodeAddresses) -> requests.RequestJoin:
         """Describe this node under a new member id."""

@@ -16,11 +16,14 @@ from girginosvm.core.host.networks import is_usable_name_server
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import ReadFn
 from girginosvm.features.image.commands import RecordImage
+from girginosvm.features.image.service import file_name
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.join.conflicts import cluster_network_name
 from girginosvm.features.join.export import joining_vms
+from girginosvm.features.join.remains import remaining_disks, unused_replicas
 from girginosvm.features.membership.responses import (
     ImportedImage,
     ImportedNetwork,
@@ -32,6 +35,7 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.definition import default_preset
 from girginosvm.features.network.records import Network, all_networks
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.snapshot.clone import WaitForDisksTask
 from girginosvm.features.storage.commands import AddPool, ImportDisk
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -40,6 +44,10 @@ _ImportCommand = AddPool | AddNetwork | RecordImage | JoinVm | ImportDisk
 _PERMANENT_ERRORS: Final = (Conflict, Invalid, NotFound, SafetyCheckFailed)  # a retry would be refused, too
 _EXISTING_CODES: Final = ("pool-exists", "network-exists", "image-exists", "vm-brought", "disk-brought")
 _MAX_NAME_LENGTH: Final = 63
+_UNFINISHED_VMS_LEVEL: Final = 3
+_UNFINISHED: Final = Conflict(
+    "level-low", phrase("the VM was being cloned or deleted, and the cluster cannot continue that")
+)
 
 
 class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "before"}):
@@ -51,6 +59,9 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
     vms: tuple[JoinVm, ...]
     previous_archive: str = ""  # the directory below ``archive/`` with the state before the join
     disks: tuple[ImportDisk, ...] = ()  # retained from deleted VMs
+    remains: tuple[ImportDisk, ...] = ()  # volumes of unfinished work and copies, retained unless a VM uses them
+    unused_replicas: tuple[str, ...] = ()  # by the ID of their VM
+    deleted_images: tuple[str, ...] = ()  # names of files that are still to be deleted
 
 
 def previous_archive(path: Path) -> str:
@@ -60,7 +71,7 @@ def previous_archive(path: Path) -> str:
 
 def node_inventory(reader: Reader, node: str) -> NodeInventory:
     """What the cluster checks for conflicts before it admits this node."""
-    node_vms = joining_vms(reader, REGISTRY.holdings, node, lambda text: "")
+    node_vms = tuple(vm for vm in joining_vms(reader, REGISTRY.holdings, node, lambda text: "") if not vm.deleted)
     vms = tuple(
         ImportedVm(
             vm.id,
@@ -108,6 +119,9 @@ def build_import_plan(
         vms=vms,
         previous_archive=archive,
         disks=_disks_to_import(reader, node),
+        remains=remaining_disks(reader, node),
+        unused_replicas=unused_replicas(reader, node),
+        deleted_images=_unwanted_image_files(reader, node),
     )
     return msgspec.msgpack.encode(plan)
 
@@ -205,13 +219,20 @@ def _select_images(reader: Reader, node: str) -> list[dict[str, Any]]:
     )
 
 
+def _unwanted_image_files(reader: Reader, node: str) -> tuple[str, ...]:
+    """The files of deleted images. Those of unfinished downloads go at the next start, like all that no row names."""
+    rows = reader.all("SELECT id, format FROM image_gone WHERE node = ? ORDER BY id", (node,))
+    return tuple(file_name(row["id"], row["format"]) for row in rows)
+
+
 def _used_networks(vms: tuple[JoinVm, ...]) -> set[str]:
     return {nic.network for vm in vms for nic in vm.nics} | {row.network for vm in vms for row in vm.rows}
 
 
 def _select_pools(reader: Reader, node: str, vms: tuple[JoinVm, ...]) -> list[dict[str, Any]]:
     """The pools that have disks on the node, and those that other rows of its VMs need."""
-    needed = msgspec.json.encode([row.pool for vm in vms for row in vm.rows]).decode()
+    names = [row.pool for vm in vms for row in vm.rows] + [disk.pool for disk in remaining_disks(reader, node)]
+    needed = msgspec.json.encode(names).decode()
     return reader.all(
         "SELECT * FROM pool WHERE id IN (SELECT vm_disk.pool FROM vm_disk JOIN vm ON vm.id = vm_disk.vm "
         "WHERE vm.node = ?) OR id IN (SELECT pool FROM disk_kept WHERE node = ?) "
@@ -247,7 +268,11 @@ async def import_node(
     for image in import_plan.images:
         await _propose_with_free_name(propose, msgspec.structs.replace(image, node=node), name, log)
     network_names = await query_database(lambda reader: _cluster_network_names(reader, import_plan.networks))
+    level = await query_database(lambda reader: reader.level)
     for vm in import_plan.vms:
+        if level < _UNFINISHED_VMS_LEVEL and _is_unfinished(vm):
+            _log_refusal(vm, _UNFINISHED, log)
+            continue
         nics = tuple(
             msgspec.structs.replace(nic, network=network_names.get(nic.network, nic.network)) for nic in vm.nics
         )
@@ -255,11 +280,21 @@ async def import_node(
             msgspec.structs.replace(row, network=network_names.get(row.network, row.network)) for row in vm.rows
         )
         await _propose_with_free_name(propose, msgspec.structs.replace(vm, node=node, nics=nics, rows=rows), name, log)
-    for disk in import_plan.disks:
+    in_use = await query_database(lambda reader: _backing_volumes(reader, node))
+    for disk in (*import_plan.disks, *(disk for disk in import_plan.remains if disk.path not in in_use)):
         await _propose_once(propose, msgspec.structs.replace(disk, node=node), log)
     path.unlink()
     fsync_path(path.parent)
     log.info("membership.brought", vms=len(import_plan.vms), images=len(import_plan.images))
+
+
+def _is_unfinished(vm: JoinVm) -> bool:
+    """Whether a VM would start with incomplete disks if the cluster knew nothing of the work on it."""
+    return vm.deleted or any(row.values.get("kind") == WaitForDisksTask.kind for row in vm.rows)
+
+
+def _backing_volumes(reader: Reader, node: str) -> list[str]:
+    return reader.column("SELECT backing FROM replica_disk JOIN replica USING (vm) WHERE node = ? ORDER BY 1", (node,))
 
 
 def _cluster_network_names(reader: Reader, networks: tuple[AddNetwork, ...]) -> dict[str, str]:

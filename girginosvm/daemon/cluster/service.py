@@ -21,6 +21,7 @@ from girginosvm.daemon.cluster.admission import AdmissionHandler
 from girginosvm.daemon.cluster.identity import NodeAddresses, NodeIdentity, require_reachable, resolve_addresses
 from girginosvm.daemon.cluster.join import JoinHandler
 from girginosvm.daemon.cluster.leave import LeaveHandler
+from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.daemon.cluster.removal_preview import RemovalPreviewer
 from girginosvm.daemon.cluster.snapshot import (
     ClusterSnapshot,
@@ -89,6 +90,7 @@ class MembershipService:
         restart: Callable[[], None],
         identity: NodeIdentity,
         name: str,
+        gate: ProposalGate,
         log_clock: LogClock | None = None,
     ) -> None:
         self._identity = identity
@@ -120,6 +122,7 @@ class MembershipService:
             log=log,
             decrypt=decrypt,
             restart=restart,
+            gate=gate,
         )
         self._leave_handler = LeaveHandler(
             config=config,

@@ -12,5 +12,6 @@ MANIFEST: Final = Feature(
         "membership.admitted": "node {name} was admitted to the cluster",
         "membership.admitted.brings": "node {name} was admitted to the cluster, with {what}",
         "vm.brought": "VM {name} joined the cluster with its node",
+        "vm.brought.partly": "VM {name} joined the cluster with its node, but this data was too large: {tables}",
     },
 )

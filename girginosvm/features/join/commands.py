@@ -32,7 +32,7 @@ from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
 from girginosvm.features.vm.options import VmOptions, store_options
 from girginosvm.features.vm.records import Nic
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_nic, insert_vm
-from girginosvm.features.vm.service import save_placement
+from girginosvm.features.vm.service import get_vm, save_placement, set_desired
 from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -86,12 +86,15 @@ class JoinVm(Command, frozen=True, kw_only=True):
         tuple[row_copies.BroughtRow, ...],
         field("The VM's rows in the tables of other features.", secret="seal", since=3),
     ] = ()
+    deleted: Annotated[bool, field("The VM was being deleted. That continues, but keeps its disks.", since=3)] = False
+    left_out: Annotated[str, field("Tables whose rows were too large to bring.", max_length=1000, since=3)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         if tx.one("SELECT 1 FROM vm WHERE id = ?", (self.id,)):
             raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=self.name))
-        self._check_not_deleted(tx)
+        if not self.deleted:
+            self._check_not_deleted(tx)
         check_name_free(tx, self.project, self.name)
         self._insert_vm(tx)
         self._insert_disks(tx)
@@ -99,7 +102,12 @@ class JoinVm(Command, frozen=True, kw_only=True):
         self._insert_settings(tx)
         self._insert_snapshots(tx)
         row_copies.insert_brought_rows(tx, self.id, self.node, self.rows)
-        tx.event("vm.brought", "vm", self.id, event_text("vm.brought", name=self.name))
+        text = event_text("vm.brought", name=self.name)
+        if self.left_out:
+            text = event_text("vm.brought.partly", name=self.name, tables=self.left_out)
+        tx.event("vm.brought", "vm", self.id, text)
+        if self.deleted:  # never with its disks: the node may have missed that a user took the deletion back
+            set_desired(tx, get_vm(tx, self.id), "vm.destroy", power="off", stop_mode="force", doomed="keep")
         return {"vm": self.id}
 
     def _insert_vm(self, tx: Tx) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from girginosvm.features.join import legacy
 from girginosvm.features.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
 from girginosvm.features.membership.service import abandoned_join, lost_node_named
 from girginosvm.features.network import service as networks
@@ -16,6 +17,7 @@ from girginosvm.features.network.overlaps import find_import_conflict
 from girginosvm.features.network.records import AddressSpace, Network, network_named, network_on_bridge
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def find_conflicts(
@@ -37,7 +39,7 @@ def find_conflicts(
         network.name: cluster_network_name(db, network.name, network.kind, network.bridge, network.cidr)
         for network in inventory.networks
     }
-    for vm in inventory.vms:
+    for vm in (vm for vm in inventory.vms if not _has_moved_on(db, vm.id, lost_id)):
         conflicts += _find_vm_conflicts(db, vm, lost_id, network_names)
     conflicts += filter(None, (_find_network_conflict(db, network, inventory) for network in inventory.networks))
     conflicts += filter(None, (_find_pool_conflict(db, pool) for pool in inventory.pools))
@@ -52,13 +54,27 @@ def cluster_network_name(db: Reader | Tx, name: str, kind: str, bridge: str, cid
     return str(row["name"]) if row else name
 
 
+@since(level=3, before=legacy.never)
+def _has_moved_on(db: Reader | Tx, vm: str, lost_id: str) -> bool:
+    """Whether the cluster has a returning node's VM on another node, after a failover or a migration that it missed.
+
+    The VM stays there, and what the returning node has of it is listed as an unmanaged VM.
+    """
+    return db.one("SELECT 1 FROM vm WHERE id = ? AND node <> ?", (vm, lost_id)) is not None
+
+
+@since(level=3, before=legacy.never)
+def _is_being_deleted(db: Reader | Tx, vm: str) -> bool:
+    return db.one("SELECT 1 FROM vm WHERE id = ? AND doomed <> ''", (vm,)) is not None
+
+
 def _find_node_conflicts(db: Reader | Tx, name: str, address: str, lost_id: str, imported_vms: set[str]) -> list[str]:
     conflicts = []
     abandoned_id = abandoned_join(db, name, address)
     missing_vms = [
         vm["name"]
         for vm in db.all("SELECT id, name FROM vm WHERE node = ? ORDER BY id", (lost_id,))
-        if vm["id"] not in imported_vms
+        if vm["id"] not in imported_vms and not _is_being_deleted(db, vm["id"])
     ]
     if missing_vms:
         conflicts.append(

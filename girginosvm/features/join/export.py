@@ -33,7 +33,7 @@ _BYTES_PER_SECRET: Final = 64
 def joining_vms(
     reader: Reader, holdings: Sequence[Holding], node: str, decrypt: Callable[[str], str]
 ) -> tuple[JoinVm, ...]:
-    """Return the commands for the VMs of a node, except those that are being deleted. Secrets are in plain text.
+    """Return the commands for the VMs of a node. Secrets are in plain text.
 
     A VM that is too large for a log entry goes without its largest declared rows, or it could not join at all.
     """
@@ -45,16 +45,22 @@ def obstacles(
 ) -> tuple[Message, ...]:
     """Return what a join would lose now: work in progress, and rows that do not fit into a log entry."""
     found = [clauses(filter(None, obstacle)) for obstacle in row_copies.join_obstacles(reader, holdings, node)]
-    for vm in _vms_of(reader, node):
-        if _size(command := _command(reader, holdings, vm, decrypt)) > _MAX_BYTES:
-            tables = ", ".join(sorted({row.table for row in command.rows if row not in _without_excess(command).rows}))
-            text = phrase("VM {name} has too much data to bring it along: {tables}", name=vm.name, tables=tables)
-            found.append(text)
-    return tuple(found)
+    return (*found, *data_left_out(reader, holdings, node, decrypt))
+
+
+def data_left_out(
+    reader: Reader, holdings: Sequence[Holding], node: str, decrypt: Callable[[str], str]
+) -> tuple[Message, ...]:
+    """Return a text for each VM whose rows do not all fit into a log entry."""
+    return tuple(
+        phrase("VM {name} has too much data to bring it along: {tables}", name=vm.name, tables=vm.left_out)
+        for vm in joining_vms(reader, holdings, node, decrypt)
+        if vm.left_out
+    )
 
 
 def _vms_of(reader: Reader, node: str) -> list[Vm]:
-    return reader.load(Vm, "SELECT * FROM vm WHERE node = ? AND doomed = '' ORDER BY id", (node,))
+    return reader.load(Vm, "SELECT * FROM vm WHERE node = ? ORDER BY id", (node,))
 
 
 def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Callable[[str], str]) -> JoinVm:
@@ -81,7 +87,7 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         anti_affinity=vm.anti_affinity,
         anti_affinity_soft=vm.anti_affinity_soft,
         disks=_disks(reader, vm.id),
-        nics=_nics(reader, vm.id),
+        nics=() if vm.deletion else _nics(reader, vm.id),  # the cluster may have given its addresses to others
         firewall=firewalls.policy_without_groups(reader, vm.id),
         options=None if options == VmOptions() else options,
         pinning=find_pinning(reader, vm.id, vm.node),
@@ -89,6 +95,7 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
         saved_processors=_by_processor(saved_processors(reader, vm.id)),
         rows=row_copies.rows_to_bring(reader, holdings, vm.id, decrypt),
+        deleted=bool(vm.deletion),
     )
 
 
@@ -131,7 +138,8 @@ def _without_excess(command: JoinVm) -> JoinVm:
             break
         rows.remove(row)
         excess -= _row_size(row)
-    return msgspec.structs.replace(command, rows=tuple(rows))
+    left_out = ", ".join(sorted({row.table for row in command.rows if row not in rows}))
+    return msgspec.structs.replace(command, rows=tuple(rows), left_out=left_out)
 
 
 def _size(command: JoinVm) -> int:

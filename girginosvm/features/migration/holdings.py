@@ -2,10 +2,20 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Copy, Delete, Holding, Keep
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.node_removal import end_migrations_of
 from girginosvm.features.vm.holdings import WAIT_HINT
+from girginosvm.features.vm.service import get_vm
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+def _store_move(tx: Tx, row: Row) -> None:
+    """Record a move between pools that a joining node has to end. QEMU may have switched to the new disks already."""
+    node = get_vm(tx, row["vm"]).node
+    tx.insert("vm_migration", **row | {"source": node, "target": node})
+
 
 HOLDINGS: Final = (
     Holding(
@@ -17,7 +27,12 @@ HOLDINGS: Final = (
         ),
         pool=Block(phrase("the disks of these VMs are moving into it"), hint=WAIT_HINT, level=3),
         clone=LEFT_OUT,
-        join=Block(phrase("the disks of these VMs are moving"), hint=WAIT_HINT),
+        join=Copy(
+            store=_store_move,
+            where="source = target",
+            reset={"cancelled": 1},
+            wait=Block(phrase("the disks of these VMs are moving"), hint=WAIT_HINT),
+        ),
         move=Keep(),
     ),
 )

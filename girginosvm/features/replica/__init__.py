@@ -2,10 +2,10 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Block, Delete, Holding, Keep
+from girginosvm.core.holdings import Block, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.replica import protection, queries, reports, schema
+from girginosvm.features.replica import joining, protection, queries, reports, schema
 
 _ONLY_CURRENT_COPY: Final = Block(
     phrase("it has the only up-to-date copy of the disks of these VMs"),
@@ -37,8 +37,13 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         # The copies outlive their VM until each node has deleted its own. The other rows go with the last copy.
-        Holding("replica", vm=Keep(), node=(_ONLY_CURRENT_COPY, Delete())),
-        Holding("replica_set", vm=Keep()),
+        Holding(
+            "replica",
+            vm=Keep(),
+            node=(_ONLY_CURRENT_COPY, Delete()),
+            join=Copy(where="node = (SELECT node FROM vm WHERE id = vm)"),
+        ),
+        Holding("replica_set", vm=Keep(), join=Copy(store=joining.store_set), sealed=("secret",)),
         Holding("replica_found", vm=Keep(), node=Keep()),
         Holding(
             "replica_disk",
@@ -48,6 +53,7 @@ MANIFEST: Final = Feature(
                 named_by="(SELECT name FROM replica_set WHERE replica_set.vm = replica_disk.vm)",
                 level=3,
             ),
+            join=Copy(store=joining.store_disk),
         ),
     ),
     reconcilers=_reconcilers,

@@ -2,9 +2,17 @@
 
 from typing import Final
 
+import msgspec
+
+from girginosvm.core.errors import Invalid
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Holding, Keep
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm import tasks
 from girginosvm.features.vm.lost_images import give_up_creations
+from girginosvm.features.vm.records import StoredTask
+from girginosvm.features.vm.service import get_vm
+from girginosvm.state.records import to_record
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 WAIT_HINT: Final = phrase("try again when that has ended; girginosvm operation list shows the work in progress")
@@ -15,6 +23,15 @@ def _move_placement(tx: Tx, vm: str) -> None:
     tx.execute(
         "UPDATE placement SET (node, generation) = (SELECT node, generation FROM vm WHERE id = ?1) WHERE vm = ?1", (vm,)
     )
+
+
+def _restart_task(tx: Tx, row: Row) -> None:
+    """Let a VM that has joined repeat its task, as after a crash."""
+    try:
+        task = tasks.decode_task(to_record(StoredTask, row))
+    except (KeyError, msgspec.MsgspecError) as error:
+        raise Invalid("body-invalid", phrase("a row does not fit the table {table}", table="vm_task")) from error
+    tasks.start_task(tx, get_vm(tx, row["vm"]), task)
 
 
 _OLD_DISKS: Final = Block(
@@ -42,6 +59,9 @@ HOLDINGS: Final = (
             Call(give_up_creations, level=3),
         ),
         image=Keep(),
+        join=Block(
+            phrase("these VMs are being deleted"), hint=WAIT_HINT, named_by="name", where="node = ?1 AND doomed <> ''"
+        ),
     ),
     Holding(
         "vm_disk",
@@ -94,7 +114,7 @@ HOLDINGS: Final = (
             phrase("these VMs are rebuilt from it, or get it in their drive"), hint=WAIT_HINT, where="instr(task, ?1)"
         ),
         clone=LEFT_OUT,
-        join=Block(phrase("these VMs are being changed"), hint=WAIT_HINT),
+        join=Copy(store=_restart_task, wait=Block(phrase("these VMs are being changed"), hint=WAIT_HINT)),
     ),
     Holding(
         "vm_leftover",

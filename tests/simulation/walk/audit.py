@@ -56,6 +56,7 @@ class Audit:
         self._must_be_logged = []
         self._checked_index = defaultdict(int)  # by cluster
         self._scheduled_vms = set()
+        self._last_request, self._interrupted = {}, {}  # by subject; the latter for a VM that has joined again since
         self._last_actor = {}  # by the subject and the kind of the result that is still to come
 
     def new_request(self, command):
@@ -85,6 +86,14 @@ class Audit:
 
     def _check(self, event):
         request = self._requests.get(event.actor)
+        if event.kind == "vm.brought":
+            self._interrupted[event.subject_id] = self._last_request.get(event.subject_id)
+        elif request and request.command not in ("RemoveMember", "RecordRecovery"):
+            self._last_request[event.subject_id] = request
+            self._interrupted.pop(event.subject_id, None)
+        elif not request and self._interrupted.get(event.subject_id):
+            self._interrupted[event.subject_id].events.add(event.kind)
+            return  # a node that has lost its cluster continues its work in its own name
         if request:
             request.events.add(event.kind)
             if (event.actor_address, event.why) != (request.user.address, request.reason):
@@ -95,7 +104,7 @@ class Audit:
         for result, beginnings in _BEGINNINGS.items():
             if kind in beginnings:
                 self._last_actor[event.subject_id, result] = request
-        if request and (request.command, event.kind) == ("RemoveMember", "vm.migration-failed"):
+        if request and request.command in ("RemoveMember", "RecordRecovery"):
             return  # a user who ends the work of another one keeps their own name
         if event.kind in _BEGINNINGS:
             if (begun_by := self._last_actor.get((event.subject_id, event.kind))) is not request:

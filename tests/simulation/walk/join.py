@@ -1,29 +1,60 @@
-"""Lets the node of a cluster of one join another cluster, with the commands that ``membership join`` proposes."""
+"""Lets a node join a cluster, with the commands that ``membership join`` proposes."""
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from girginosvm import __version__
+from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import build_import_plan, import_node, node_inventory
+from girginosvm.features.join import export
+from girginosvm.features.membership.responses import NodeInventory
 from girginosvm.features.registry import REGISTRY
 
 
-async def join(world, node, cluster):
-    """Raises the problem with which the cluster refuses the node, which then stays in its own."""
-    own, member, token_hash = node.cluster, world.new_id(), world.random_bytes(32).hex()
+class Export(NamedTuple):
+    """What a node reads from its own database when it joins."""
+
+    inventory: NodeInventory
+    plan: bytes
+
+
+def obstacles(node):
+    """Why the node of a cluster of one cannot join now."""
+    return export.obstacles(node.cluster.engine.reader, REGISTRY.holdings, node.id, node.cluster.keyring.decrypt)
+
+
+def detach(node):
+    """Stop the agent of a node, which learns nothing more of its cluster. Its guests keep running."""
+    node.stop_agent()
+    own = node.cluster
+    plan = build_import_plan(own.engine.reader, node.id, own.keyring.decrypt, archive="")
+    return Export(node_inventory(own.engine.reader, node.id), plan)
+
+
+async def join(world, node, cluster, exported):
+    """Let a detached node join under a new ID. Raises the problem with which the cluster refuses it."""
+    member, token_hash = world.new_id(), world.random_bytes(32).hex()
     await cluster.report("RecordJoinToken", token_hash=token_hash)
     await cluster.report(
         "AdmitMember",
         **node.member_fields | {"member": member},
         token_hash=token_hash,
-        brought=node_inventory(own.engine.reader, node.id),
+        brought=exported.inventory,
         release=__version__,
         level=REGISTRY.level,
     )
     plan = node.host.settings.path("import-plan")
-    plan.write_bytes(build_import_plan(own.engine.reader, node.id, own.keyring.decrypt, archive=""))
-    node.stop_agent()
-    own.close()
+    plan.write_bytes(exported.plan)
+    for link in world.links.values():  # DRBD knows a copy by its host, and the fake by the ID of the node
+        with link.edit() as state:
+            if node.id in state.copies:
+                state.copies[member] = state.copies.pop(node.id)
+    for resource in node.host.state.section("replicas").values():
+        resource["node"] = member
     node.id, node.cluster = member, cluster
-    cluster.nodes.append(node)
+    if node not in cluster.nodes:
+        cluster.nodes.append(node)
+    await prepare_import(plan, node.create_context(node.propose))
     await import_node(plan, member, node.name, node.read, node.propose, world.log)
     node.start()

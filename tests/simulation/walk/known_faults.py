@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from tests.simulation.walk.invariants import find_violations
 from tests.simulation.walk.sequences import step
 
 
@@ -55,24 +54,3 @@ async def replicated_disks_are_all_booked_in_the_pool_of_the_first(run):
     await step(run, "AddPool", name="big", path="/srv/big")
     await step(run, "AddDisk", vm="web", size_gb=5, pool="big")
     await run.do("PrepareVm", vm="web")
-
-
-def _joins_during_work(run, action, fields):
-    return action == "join_host" and bool(find_violations(run.cluster))
-
-
-@_known_fault("volumes: .* has 2 GiB, and is shown with 7", _joins_during_work)
-async def join_drops_a_task(run):
-    await run.do("set_up_host")
-    await step(run, "upload_image", node="h3", name="other")
-    await step(run, "CreateVm", name="db", image="other", disk_gb=2)
-    await run.do("GrowDisk", vm="db", size_gb=7)
-    await run.do("join_host")
-
-
-@_known_fault("images: .* is in no list", _joins_during_work)
-async def join_forgets_an_image_that_is_still_to_be_deleted(run):
-    await run.do("set_up_host")
-    await step(run, "upload_image", node="h3", name="other")
-    await run.do("RemoveImage", image="other")
-    await run.do("join_host")

@@ -88,6 +88,23 @@ class Node:
             raise Unavailable("node-unreachable", "the node does not send the image")
         target.touch()
 
+    def create_context(self, propose):
+        return NodeContext(
+            node=self.id,
+            node_name=self.name,
+            settings=self.host.settings,
+            host=self.host,
+            query_database=self.read,
+            propose=propose,
+            decrypt=self.cluster.keyring.decrypt,
+            clock=self._world,
+            log=self._world.log,
+            progress={},
+            trigger=self.controllers.trigger,
+            peers=self,
+            handlers=REGISTRY.handlers,
+        )
+
     async def _take_time(self):
         await asyncio.sleep(self._world.timing.uniform(0.001, 0.03))
 
@@ -97,21 +114,7 @@ class Node:
         await self.propose(REGISTRY.commands["DescribeMember"](**self.member_fields))
         reporter = Reporter(self.propose)
         reporter.start(self.cluster.engine.reader.applied_index)
-        context = NodeContext(
-            node=self.id,
-            node_name=self.name,
-            settings=self.host.settings,
-            host=self.host,
-            query_database=self.read,
-            propose=reporter.report,
-            decrypt=self.cluster.keyring.decrypt,
-            clock=self._world,
-            log=self._world.log,
-            progress={},
-            trigger=controllers.trigger,
-            peers=self,
-            handlers=REGISTRY.handlers,
-        )
+        context = self.create_context(reporter.report)
         self.host.domains.on_event = lambda: [controllers.trigger(name) for name in ("vm", "network", "arpguard")]
         async with asyncio.TaskGroup() as group:
             for without_quorum in (True, False):

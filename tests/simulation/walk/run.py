@@ -9,10 +9,9 @@ import msgspec
 
 from girginosvm.core.errors import InternalError, Problem
 from girginosvm.features.registry import REGISTRY
-from tests.simulation.walk import incidents, invariants
+from tests.simulation.walk import incidents, invariants, join
 from tests.simulation.walk.audit import Audit
 from tests.simulation.walk.cluster import Cluster
-from tests.simulation.walk.join import join
 from tests.simulation.walk.markers import Markers
 
 SETTLE_S = 400  # several times the longest pause between two attempts of a reconciler
@@ -51,10 +50,18 @@ class Run:
         await self.settle()
 
     async def join_host(self):
+        """Let the host join. As long as that is refused, the administrator waits and tries again."""
         incidents.end_faults(self.cluster)
+        (node,), own = self.cluster.nodes, self.cluster
+        deadline_s = self.world.now_s + SETTLE_S
+        while obstacles := join.obstacles(node):
+            if self.world.now_s > deadline_s:
+                raise BrokenInvariant([f"join: {obstacle.text}" for obstacle in obstacles], self)
+            await asyncio.sleep(0.3)
         self._read_results()  # now, since operations and events stay in the archive of the host
-        (node,), self.cluster = self.cluster.nodes, self._main_cluster
-        await join(self.world, node, self.cluster)
+        exported, self.cluster = join.detach(node), self._main_cluster
+        own.close()
+        await join.join(self.world, node, self.cluster, exported)
 
     async def do(self, action, /, **fields):
         """Carry out an action, without waiting for its operation. Returns the code of a refusal, or an empty text."""

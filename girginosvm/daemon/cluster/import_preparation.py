@@ -1,0 +1,76 @@
+"""Compare the import plan of a node with its host, and do there what no cluster will ask for any more."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from pathlib import Path
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.system.durable_files import fsync_path, write_file
+from girginosvm.daemon.cluster.node_import import ImportPlan
+from girginosvm.features.context import NodeContext
+from girginosvm.features.join.commands import JoinVm
+from girginosvm.features.registry import REGISTRY
+from girginosvm.features.storage.commands import AddPool, ImportDisk
+from girginosvm.state.row_copies import work_tables
+
+
+async def prepare_import(path: Path, context: NodeContext) -> None:
+    """Change the plan at ``path``, if there is one, before ``import_node`` runs it. This can be repeated."""
+    if not path.exists():
+        return
+    plan, host = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan), context.host
+    for name in plan.deleted_images:
+        await _try(context, host.images.remove(context.image_path(name)))
+    for vm in plan.unused_replicas:
+        await _try(context, host.replicas.remove(vm))
+        await _try(context, host.leases.remove(vm))
+    remains = tuple([disk for disk in plan.remains if await _may_exist(context, disk, plan.pools)])
+    prepared = msgspec.structs.replace(plan, vms=await _without_ended_work(context, plan.vms), remains=remains)
+    if prepared != plan:
+        write_file(new := path.with_suffix(".new"), msgspec.msgpack.encode(prepared))
+        new.replace(path)
+        fsync_path(path.parent)
+
+
+async def _try(context: NodeContext, cleanup: Awaitable[None]) -> None:
+    try:
+        await cleanup
+    except HostError as error:
+        context.log.warning("membership.not-cleaned-up", code=error.code, detail=error.detail)
+
+
+async def _may_exist(context: NodeContext, disk: ImportDisk, pools: tuple[AddPool, ...]) -> bool:
+    """Whether the host has a volume, or cannot tell. Files with saved memory are no volumes of their pool."""
+    path = context.host_path(disk.path)
+    pool = next((pool for pool in pools if pool.name == disk.pool), None)
+    if pool is None or Path(path).exists():
+        return True
+    try:
+        volumes = await context.host.volumes.observe(context.host_path(pool.location()))
+    except HostError:
+        return True
+    return any(volume.path == path for volume in volumes)
+
+
+async def _without_ended_work(context: NodeContext, vms: tuple[JoinVm, ...]) -> tuple[JoinVm, ...]:
+    """Leave out the work on VMs whose domain is newer than the plan, and the work that names such a VM.
+
+    After a power failure, the node's database may have a task that has ended. To repeat a revert, a rebuild or a clone
+    would discard what the guest has written since.
+    """
+    tables = work_tables(REGISTRY.holdings)
+    if not any(row.table in tables for vm in vms for row in vm.rows):
+        return vms
+    generations = {domain.id: domain.generation for domain in await context.host.domains.observe()}
+    newer = [vm.id for vm in vms if generations.get(vm.id, 0) > vm.generation]
+
+    def without_ended_work(vm: JoinVm) -> JoinVm:
+        work = [row for row in vm.rows if row.table in tables]
+        if not any(other == vm.id or other in str(row.values) for other in newer for row in work):
+            return vm
+        return msgspec.structs.replace(vm, rows=tuple(row for row in vm.rows if row not in work))
+
+    return tuple(map(without_ended_work, vms))

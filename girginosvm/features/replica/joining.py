@@ -1,0 +1,21 @@
+"""Stores the replicated disks that a VM brings into the cluster with its node. It then has this one copy.
+
+The cluster may still have their rows, if another node has not yet given up its copy from before the node was lost.
+"""
+
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+
+def store_set(tx: Tx, row: Row) -> None:
+    """Store a row of ``replica_set``, without what was decided about the other copy."""
+    if not tx.one("SELECT 1 FROM replica_set WHERE vm = ?", (row["vm"],)):
+        tx.insert("replica_set", **row)
+    tx.execute("UPDATE replica_set SET protected = 0, discards = '', forced = '' WHERE vm = ?", (row["vm"],))
+
+
+def store_disk(tx: Tx, row: Row) -> None:
+    """Store a row of ``replica_disk``. That fails if the disk of another VM has its device number."""
+    key = (row["vm"], row["minor"], row["backing"])
+    if not tx.one("SELECT 1 FROM replica_disk WHERE vm = ? AND minor = ? AND backing = ?", key):
+        tx.insert("replica_disk", **row)

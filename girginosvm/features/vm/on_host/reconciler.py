@@ -35,7 +35,7 @@ from girginosvm.features.work_queue import WorkQueue
 # Serial logs are checked for rotation at this interval, in which a serial port writes a few MiB at most.
 _LOG_ROTATION_MS: Final = 10_000
 # An incident is reported before it is repaired, so that the event log has both. Without a quorum the repair waits this
-# long for the report.
+# long for the report, which is then sent later.
 _FIRST_REPORT_TIMEOUT_S: Final = 3.0
 # A waiting VM is planned again after at most, and at least, so many seconds.
 _MAX_WAIT_S: Final = 5.0
@@ -61,6 +61,7 @@ class _LocalState(msgspec.Struct):
     confirmed_generation: int = 0  # the generation whose request the cluster has confirmed as not too old
     disks_measured: bool = False
     report_generation: int = 0  # the generation that the last report was sent for
+    unreported_stop: ObservedDomain | None = None  # the domain after a stop that the cluster does not know of yet
 
 
 def _power_off_subject(vm: DesiredVm) -> str:
@@ -273,7 +274,7 @@ class VmReconciler:
         Reports are tasks of their own, so that one that fails without a quorum does not keep a VM from starting.
         """
         state, subject = self._local_state(vm), f"{vm.id} report"
-        if not has_changed(vm, report, state.step):
+        if not has_changed(vm, report, state.step) and state.unreported_stop is None:
             state.step = report.step
         elif subject not in queue.active():
             state.report_generation = vm.generation
@@ -290,12 +291,20 @@ class VmReconciler:
         self._local_state(vm).disks_measured = True
 
     async def _report(self, vm: DesiredVm, report: ReportVm) -> None:
+        """Send a report, after that of an earlier stop which has not reached the cluster."""
+        state = self._local_state(vm)
+        stopped = state.unreported_stop
+        if stopped is not None and stopped.power != report.state:
+            await self._context.propose(build_report(vm, stopped, node=self._context.node))
         await self._context.propose(report)
-        self._local_state(vm).step = report.step
+        state.step = report.step
+        if state.unreported_stop is stopped:
+            state.unreported_stop = None
 
     async def _run_steps(self, vm: DesiredVm, domain: ObservedDomain | None, steps: tuple[plans.Step, ...]) -> None:
         """Run the steps in order until one fails or a newer generation is desired."""
         if vm.reported_state == PowerState.RUNNING and domain is not None and domain.power != PowerState.RUNNING:
+            self._local_state(vm).unreported_stop = domain
             await self._report_first(vm, build_report(vm, domain, node=self._context.node))
         state = self._local_state(vm)
         try:

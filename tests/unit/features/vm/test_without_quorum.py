@@ -8,6 +8,7 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import NoQuorum
+from girginosvm.core.host.host_types import PowerState
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.on_host.reconciler import VmReconciler
@@ -56,6 +57,19 @@ async def test_crashed_vm_is_started_again(harness: ReconcilerHarness, vm: str) 
             harness.kill_vm(vm)
             harness.trigger()
             await harness.wait_for(lambda: power(harness) == ["running"], "it runs again")
+
+
+async def test_crash_is_logged_when_the_quorum_is_back(harness: ReconcilerHarness, vm: str) -> None:
+    def last_events():
+        rows = harness.engine.rows("SELECT kind FROM event WHERE kind LIKE 'vm.%' ORDER BY log_index, n")
+        return [row["kind"] for row in rows][-2:]
+
+    async with harness.run_reconcilers(VmReconciler(harness.context)):
+        FakeDomains(harness.host.state).kill(vm, power=PowerState.CRASHED, reason="crashed")
+        harness.trigger()
+        await harness.wait_for(lambda: power(harness) == ["running"], "it runs again")
+        harness.context.propose = harness._propose
+        await harness.wait_for(lambda: last_events() == ["vm.crashed", "vm.running"], "both events")
 
 
 async def test_vms_start_after_a_reboot_of_the_host(harness: ReconcilerHarness, vm: str) -> None:

@@ -7,7 +7,7 @@ const MIN_NODES = 3;
 const START_S = 2; // as in `ha drill`, until a failover of the VM has been measured
 const RELOAD_MS = 30_000;
 // Those that need a person come first.
-const ORDER = ["held", "unprotected", "failover-paused", "unknown", "protected", "stopped"];
+const ORDER = ["degraded", "held", "unprotected", "failover-paused", "unknown", "protected", "stopped"];
 
 /** The cluster's settings, such as `armed`; undefined until they are loaded. */
 export const failoverPolicy = () => rowsOf("failover").get("cluster");
@@ -32,9 +32,16 @@ export function protectionState(vm) {
 /** For sorting: the worst state first. */
 export const protectionRank = (vm) => ORDER.indexOf(protectionState(vm));
 
-/** Whether a VM would restart if its host failed now; and whether it would not. A stopped VM is neither. */
+/** Whether a VM would survive the failure of either of its hosts; and whether it would not. A stopped VM is neither. */
 export const isProtected = (vm) => protectionState(vm) === "protected";
 export const isUnprotected = (vm) => protectionRank(vm) < ORDER.indexOf("unknown");
+
+/** Whether a VM would restart if its own host failed now. It may, although its own copy is not up to date. */
+export const wouldRestart = (vm) =>
+  isProtected(vm) || (protectionState(vm) === "degraded" && protectionOf(vm).messages.length === 0);
+
+/** The warning about a VM with this code; undefined if there is none. */
+export const warningOf = (vm, code) => protectionOf(vm)?.warnings?.find((warning) => warning.code === code);
 
 /** Seconds from the failure of its host until a VM is started, without the boot of its guest. */
 export function expectedSeconds(vm) {
@@ -47,7 +54,7 @@ export function expectedSeconds(vm) {
 export function protectionText(vm, { isShort = false } = {}) {
   if (protectionState(vm) === "unknown" || !failoverPolicy()) return t("protection.unknown");
   const { standby, messages, detail } = protectionOf(vm);
-  if (isProtected(vm))
+  if (wouldRestart(vm))
     return t(isShort ? "protection.time" : "protection.restarts", { standby, time: duration(expectedSeconds(vm)) });
   const texts = messages.map(translateMessage);
   const reasons = texts.includes(null) ? detail : texts.join("; ");

@@ -1,7 +1,7 @@
 // Replicated disks: the state of a VM's copies, and where the VM can run if its node has failed.
 import { cluster, memberOf, quorumProblem } from "./cluster_state.js";
-import { failoverPolicy, isProtected } from "./failover_state.js";
-import { t } from "./i18n.js";
+import { failoverPolicy, isProtected, wouldRestart } from "./failover_state.js";
+import { findText, t } from "./i18n.js";
 import { to } from "./router.js";
 import { rowsOf, stream } from "./store.js";
 
@@ -88,13 +88,25 @@ export function takeoverText(node) {
   return failoverPolicy()?.armed ? `${text} ${t("takeover.protected")}` : text;
 }
 
+/** Whether the copy on the VM's node is not up to date, so that the other one may be the only one with all data. */
+export const dependsOnOther = (row) => Boolean(vmCopy(row) && otherCopy(row)) && !USABLE_DISKS.includes(vmCopy(row).disk);
+
+/** Whether DRBD has detached a copy after an error. */
+export const isDetached = (copy) => copy.disk === "missing" && Boolean(copy.problem && copy.connection);
+
+function problemText(copy) {
+  const key = `replica.problem.${copy.problem_code}`;
+  return isDetached(copy) && findText(key) ? t(key, { node: copy.node }) : `${copy.node}: ${copy.problem}`;
+}
+
 /** What the state means for this VM, or what to do next. */
 export function replicaText(row) {
   const state = replicaState(row);
   const failed = row.copies.find((copy) => copy.problem);
   const values = { node: vmCopy(row)?.node, other: otherCopy(row)?.node };
-  if (state === "failed") return `${failed.node}: ${failed.problem}`;
-  if (takeoverNode(row) && isProtected(row)) return t("takeover.automatic", { node: values.other });
+  if (state === "failed") return problemText(failed);
+  if (state === "syncing" && dependsOnOther(row)) return t("replica.own-syncing", values);
+  if (takeoverNode(row) && wouldRestart(row)) return t("takeover.automatic", { node: values.other });
   if (state === "disconnected" && isProtected(row)) return t("replica.writes-wait", values);
   if (state === "host-failed") return t(takeoverNode(row) ? "replica.can-run" : "replica.cannot-run", values);
   return t(`replica.say.${state}`, values);

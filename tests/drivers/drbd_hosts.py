@@ -64,6 +64,9 @@ class DrbdReplicaHost(ReplicaHost):
             "sh", "-c", f"pid=$(cat /run/{spec.vm}); kill $pid; while [ -e /proc/$pid ]; do sleep 0.1; done"
         )
 
+    async def fail_disk(self, spec: ReplicaSpec) -> None:
+        self.machine.run("drbdsetup", "detach", str(spec.disks[0].minor), "--force")
+
     async def interrupt_ensure(self, vm: str) -> None:
         command = ("sed", "-i", 's/"complete":true/"complete":false/', f"/run/girginosvm/drbd/{vm}.json")
         self.machine.run(*command)

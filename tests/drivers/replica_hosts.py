@@ -59,6 +59,10 @@ class ReplicaHost(ABC):
     async def close_disk(self, spec: ReplicaSpec) -> None:
         """End that program."""
 
+    @abstractmethod
+    async def fail_disk(self, spec: ReplicaSpec) -> None:
+        """Let DRBD detach this copy, as after an error of its disk."""
+
     async def interrupt_ensure(self, vm: str) -> None:  # noqa: B027 - the fake changes everything at once
         """Leave the resource as when the service was killed just before the end of ``ensure``."""
 
@@ -110,6 +114,7 @@ class ReplicaHosts(ABC):
                 port=7800 + self._count,
                 secret="correct horse",
                 disks=(ReplicaDisk(0, 100 + self._count, backing, DISK_BYTES),),
+                verifiable=True,
             )
             specs.append(spec)
         return specs[0], specs[1]
@@ -153,6 +158,10 @@ class FakeReplicaHost(ReplicaHost):
 
     async def close_disk(self, spec: ReplicaSpec) -> None:
         FakeDomains(self._state).kill(spec.vm)
+
+    async def fail_disk(self, spec: ReplicaSpec) -> None:
+        with ReplicaLink(spec.vm, spec.port).edit() as resource:
+            resource.detach(self.node.id)
 
     async def lose_power(self) -> None:
         for replica in await self.replicas.observe():

@@ -8,13 +8,15 @@ from collections.abc import Iterator
 
 import pytest
 
+from girginosvm.hypervisor.drbd.kernel_module import MODULE_OPTIONS
 from tests.drivers.drbd_hosts import BLOCK, DrbdReplicaHosts
 from tests.support.lab.kernel_host import KernelHosts
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 MOUNT = "mkdir -p /srv/disks; mount {} /srv/disks"
-LOAD_MODULES = "modprobe loop; modprobe drbd usermode_helper=disabled"  # the driver's limit is too short on a busy host
+# The driver's time limit is too short on a busy host.
+LOAD_MODULES = f"modprobe loop; modprobe drbd {' '.join(MODULE_OPTIONS)}"
 FILL = "cd /srv/disks; for size in 16M 1M 64K 4K; do while fallocate -l $size $(mktemp fill.XXXXXX); do :; done; done"
 
 
@@ -71,7 +73,8 @@ async def test_copies_that_full_pools_have_detached_return_with_their_data_only_
         shell(host, "rm /srv/disks/fill.*")
     await hosts.first.wait_for(vm, lambda replica: replica.disk == "missing", "the detach of the first copy")
     assert not write(hosts.first, specs[0], 8, "with-space")
-    await asyncio.gather(hosts.first.replicas.ensure(specs[0]), hosts.second.replicas.ensure(specs[1]))
+    for host, spec in zip((hosts.first, hosts.second), specs, strict=True):  # DRBD refuses the older copy first
+        await host.replicas.ensure(spec)
     await hosts.first.wait_for(vm, lambda replica: replica.is_in_sync, "equal copies")
     assert read(hosts.first, specs[0], 4) == "one-copy"
 
@@ -82,9 +85,24 @@ async def test_disconnect_on_the_host_of_a_protected_vm_outdates_the_standby_cop
     await hosts.second.wait_for(vm, lambda replica: replica.disk == "outdated", "the outdated copy")
 
 
+async def test_verification_finds_a_changed_block_and_invalidation_repairs_it(hosts):
+    """These are the commands of the manual."""
+    vm, specs = await create_protected_disk(hosts)
+    backing, drbdadm = specs[1].disks[0].backing, f"drbdadm -c /run/girginosvm/drbd/{vm}.conf"
+    shell(hosts.second, f"printf damage | dd of={backing} bs={BLOCK} seek=100 conv=notrunc,fsync")
+    shell(hosts.first, f"{drbdadm} verify {vm}")
+    shell(hosts.first, f"while drbdsetup status {vm} | grep -q Verify; do sleep 0.5; done")
+    found = await hosts.first.wait_for(vm, lambda replica: replica.peers[0].out_of_sync_bytes > 0, "the difference")
+    assert found.peers[0].out_of_sync_bytes == BLOCK
+    shell(hosts.second, f"{drbdadm} invalidate {vm}")
+    await hosts.first.wait_for(vm, lambda each: each.is_in_sync and not each.peers[0].out_of_sync_bytes, "the repair")
+    assert not shell(hosts.second, f"dd if={backing} bs={BLOCK} skip=100 count=1 iflag=direct | tr -d '\\0'").stdout
+
+
 async def test_standby_copy_is_up_to_date_without_a_flushed_write_after_both_hosts_lose_power(hosts):
     """DRBD acknowledges a flush before the other node has completed it. This is the last test: a host stays off."""
     vm, specs = await create_protected_disk(hosts)
+    await hosts.second.wait_for(vm, lambda replica: replica.was_connected, "the comparison")
     shell(hosts.second, "sync")
     table = "0 262144 delay /dev/vdb 0 0 /dev/vdb 0 0 /dev/vdb 0 30000"  # read, write, and flush with a delay in ms
     shell(hosts.second, f"dmsetup reload pool --table '{table}'; dmsetup resume --noudevsync pool")
@@ -95,6 +113,7 @@ async def test_standby_copy_is_up_to_date_without_a_flushed_write_after_both_hos
     await hosts.second.start()
     shell(hosts.second, f"{MOUNT.format('/dev/vdb')}; {LOAD_MODULES}")
     await hosts.second.replicas.ensure(specs[1])
-    assert (await hosts.second.observe(vm)).disk == "up-to-date"
+    standby = await hosts.second.observe(vm)
+    assert (standby.disk, standby.known_disk) == ("up-to-date", "consistent")
     await hosts.second.replicas.promote(vm)
     assert (read(hosts.second, specs[1], 0), read(hosts.second, specs[1], 4)) == ("old", "")

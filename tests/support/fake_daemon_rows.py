@@ -97,6 +97,7 @@ def replica_row(vm_id: str, node: str, **changes: Any) -> dict[str, Any]:
         "connection": "connected",
         "synced_percent": 100,
         "changed_bytes": 0,
+        "problem_code": "",
         "problem": "",
         "since": NOW,
         "devices": ["/dev/drbd1000"],

@@ -20,7 +20,7 @@ from girginosvm.features.migration.reports import CompleteMigration, EndMigratio
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
-from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
+from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import ADA, LogRecorder
@@ -57,6 +57,7 @@ def record_replicas(log: LogRecorder, vm: str, fast: str) -> None:
     _confirm(log, vm, OTHER)
     _take_over(log, vm)
     _fail_over(log, vm)
+    _lose_own_copy(log, vm)
     log.run(UnprepareVm(vm=vm))
     log.run(CompleteMigration(vm=vm, node=NODE, generation=_generation(log, vm)))
     _confirm(log, vm, NODE)
@@ -116,6 +117,15 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
     ] * 2
     log.run(EndHold(vm=vm), actor=ADA)
     log.run(DisarmHa(), actor=ADA)
+
+
+def _lose_own_copy(log: LogRecorder, vm: str) -> None:
+    """The copy on the VM's node has an error, and is attached again."""
+    state = {"vm": vm, "node": NODE, "is_primary": True, "connection": "connected", "peer_disk": "up-to-date"}
+    log.run(ReportReplica(disk="missing", problem_code="replica-detached", problem="an error", **state))
+    log.run(RecoverReplicas(vm=vm))
+    log.run(ReportReplica(disk="up-to-date", **state))
+    log.run(ReportKeptCopy(vm=vm, node=NODE, is_current=True))  # without an effect, since the VM exists
 
 
 def _report_copies(log: LogRecorder, vm: str, **fields: Any) -> None:

@@ -57,6 +57,7 @@ const STATUS_KINDS = {
   unprotected: "attn",
   "failover-paused": "attn",
   held: "attn",
+  degraded: "fault",
 };
 
 /** The shape of a state. */

@@ -294,6 +294,8 @@ export default {
   "title.replica-leftover": "Bir düğüm eski bir kopyayı hâlâ siliyor",
   "title.replica-missing": "Çoğaltılan disk bu sunucuda etkin değil",
   "title.replica-not-ready": "Disk kopyaları henüz aynı değil",
+  "title.replica-detached": "Çoğaltılan disklerin bir kopyasında hata oluştu",
+  "title.replica-needed": "Sanal makine, yedek düğümündeki kopyaya bağımlı",
   "title.replica-outdated": "Disklerin diğer kopyası güncel değil",
   "title.replica-ports": "Düğümde çok fazla kopyalanan sanal makine var",
   "title.replica-refused": "DRBD, çoğaltılan diskin değiştirilmesine izin vermedi",

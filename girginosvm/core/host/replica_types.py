@@ -31,6 +31,7 @@ class ReplicaSpec(msgspec.Struct, frozen=True, kw_only=True):
     port: int
     secret: str  # both sides prove that they know it
     disks: tuple[ReplicaDisk, ...]
+    verifiable: bool = False  # the copies can be compared; DRBD does not connect hosts that differ in this
 
 
 class ObservedPeer(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,6 +56,9 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
     this host may write. ``size_bytes`` of all disks together: a larger size is reached when every host has been asked
     for it, while all copies are connected and one host may write. ``fencing``: writes are suspended when the connection
     is lost; also true while that is being switched. ``suspended``: this has happened.
+
+    ``has_failed``: DRBD has detached a disk after an error. A disk is also missing until ``ensure`` has succeeded.
+    ``was_connected``: since this copy was last attached, as at a boot, ``is_compared`` has been seen.
     """
 
     vm: str
@@ -64,11 +68,41 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
     peers: tuple[ObservedPeer, ...] = ()
     fencing: bool = False
     suspended: bool = False
+    has_failed: bool = False
+    was_connected: bool = False
 
     @property
     def is_connected(self) -> bool:
         """Whether there is another copy, and it is connected."""
         return bool(self.peers) and all(peer.connection == "connected" for peer in self.peers)
+
+    @property
+    def peer_disk(self) -> str:
+        """The state of the other copy; unknown without a connection."""
+        return self.peers[0].disk if self.is_connected else "unknown"
+
+    @property
+    def is_compared(self) -> bool:
+        """Whether this copy is up to date, and the other host confirms that: by its own copy, or, if it has none, as
+        the primary, which accepts only the data that it has last written to."""
+        if self.peer_disk == "missing":
+            return self.disk == "up-to-date" and self.peers[0].primary
+        return self.disk == "up-to-date" and self.peer_disk != "unknown"
+
+    @property
+    def known_disk(self) -> str:
+        """The state of this copy as far as it can be known: only consistent, if it may have lost writes.
+
+        DRBD acknowledges a flush before the secondary has completed it, and does not always mark a copy that it has
+        detached. So after a boot or an error, a secondary calls itself up to date even if it lacks writes.
+        """
+        is_in_doubt = self.peers and not (self.primary or self.was_connected)
+        return "consistent" if self.disk == "up-to-date" and is_in_doubt else self.disk
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether this host reaches an up-to-date copy. Otherwise the requests of a guest fail."""
+        return "up-to-date" in (self.disk, self.peer_disk)
 
     @property
     def has_current_secondary(self) -> bool:

@@ -26,6 +26,7 @@ from girginosvm.features.ha.commands import CreateReplicas, PrepareVm
 from girginosvm.features.image.commands import PullImage, RecordImage
 from girginosvm.features.membership import removal_preview
 from girginosvm.features.membership import service as members
+from girginosvm.features.needed_copies import needed_copy_error, vms_that_need
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.commands import AddPool
@@ -139,7 +140,8 @@ def require_node_down(
 
 
 def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
-    """Raise SafetyCheckFailed ``node-answers`` if the leader reaches a member that has VMs.
+    """Raise SafetyCheckFailed ``node-answers`` if the leader reaches a member that has VMs, and ``replica-needed`` if
+    it reaches one whose copy a VM depends on.
 
     Raises NoQuorum ``no-leader`` if this node is ``isolated``: then it does not know whether the member is reachable.
     """
@@ -153,7 +155,10 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
             hint=f"girginosvm drbd promote {movable[0]}",
         )
     vms = nodes.vm_names_on(reader, member)
-    if vms and members.membership_of(reader, member) == "member" and member not in nodes.unreachable_nodes(reader):
+    is_online = members.membership_of(reader, member) == "member" and member not in nodes.unreachable_nodes(reader)
+    for vm in vms_that_need(reader, member) if is_online else ():
+        raise needed_copy_error(vm.name, vm.node_name, nodes.node_name(reader, member))
+    if vms and is_online:
         if isolated:
             raise NoQuorum(
                 "no-leader",

@@ -70,7 +70,7 @@ class FailoverReconciler:
                 vm=row.id,
                 node=self._context.node,
                 epoch=row.epoch,
-                disk=replica.disk if replica else "missing",
+                disk=replica.known_disk if replica else "missing",
                 connected=replica is not None and replica.is_connected,
                 lease_left_ms=lease.granted_left_ms(now_ms, policy.stale_after_s * 1000),
             )

@@ -18,9 +18,10 @@ class VmFailoverSettings(msgspec.Struct, frozen=True):
 class Protection(msgspec.Struct, frozen=True, kw_only=True):
     """Whether ``standby`` would take a VM over if ``node`` failed now.
 
-    ``state``: protected, unprotected, paused, held or stopped. ``detail`` and ``messages``: all reasons against it.
-    ``failovers``: those of the last hour that count towards a hold. ``warnings``: why the processor of
-    ``standby`` allows no live migration; that does not prevent a failover.
+    ``state``: protected, unprotected, paused, held, stopped, or degraded: the copy on ``node`` is not up to date, so
+    the VM depends on ``standby``. ``messages``: all reasons against a failover. ``warnings``: what does not prevent
+    one, such as a processor that allows no live migration. ``detail`` has both. ``failovers``: those of the last hour
+    that count towards a hold.
     """
 
     id: str

@@ -18,6 +18,7 @@ from girginosvm.features.membership.records import (
     find_member,
 )
 from girginosvm.features.membership.responses import DrainResult, LeaderPreferenceResult
+from girginosvm.features.needed_copies import require_no_needed_copy
 from girginosvm.features.node import service as nodes
 from girginosvm.state.tx import Tx
 
@@ -128,6 +129,8 @@ class DrainMember(Command, frozen=True, kw_only=True):
                 phrase("cannot drain node {name}: no other node is left that could take over its vote", name=row.name),
                 hint=phrase("girginosvm membership undrain NODE, for a drained node that keeps running"),
             )
+        if not self.keep_vms:
+            require_no_needed_copy(tx, self.node, row.name)
         if not row.drained:
             tx.execute("UPDATE member SET drained = 1 WHERE id = ?", (self.node,))
             nodes.cordon(tx, self.node, "drain")

@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership.cluster_view import ClusterView, has_majority
 from girginosvm.features.membership.records import find_former_member, find_member
 from girginosvm.features.membership.responses import LostVm
+from girginosvm.features.needed_copies import IS_NEEDED
 from girginosvm.features.node.records import find_node
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader
@@ -98,7 +99,11 @@ def removal_impact(reader: Reader, member: str, *, is_current: bool = True) -> R
     )
     return RemovalImpact(
         center=reader.value("SELECT public_url FROM center WHERE node = ?", (member,)) or "",
-        disks=reader.column("SELECT path FROM disk_kept WHERE node = ? ORDER BY path", (member,)),
+        disks=reader.column(
+            "SELECT path FROM disk_kept WHERE node = ?1 UNION SELECT backing FROM replica JOIN replica_disk USING (vm) "
+            f"WHERE replica.node = ?1 AND {IS_NEEDED} ORDER BY 1",
+            (member,),
+        ),
         images=images,
         machines=[LostVm(row.name, row.state or "building", row.addresses.split(), is_current) for row in vms],
     )

@@ -10,6 +10,7 @@ from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host.host_types import HostFacts
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.needed_copies import require_no_needed_copy
 from girginosvm.features.node import legacy
 from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
 from girginosvm.features.node.records import cordons_of, find_node
@@ -228,6 +229,8 @@ class BeginMaintenance(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> MaintenanceState:
         row = get_node(tx, self.node)
+        if not self.keep_vms:
+            require_no_needed_copy(tx, self.node, row.name)
         if cordon(tx, self.node, "maintenance"):
             tx.event("node.maintenance-begun", "node", self.node, event_text("node.maintenance-begun", name=row.name))
         count = tx.value("SELECT vms FROM node_load WHERE node = ?", (self.node,)) or 0

@@ -5,16 +5,13 @@ from typing import Any, Final
 from girginosvm.core.holdings import Block, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.needed_copies import IS_NEEDED
 from girginosvm.features.replica import joining, protection, queries, reports, schema
 
 _ONLY_CURRENT_COPY: Final = Block(
     phrase("it has the only up-to-date copy of the disks of these VMs"),
     hint=phrase("try again when girginosvm drbd status shows both copies as up-to-date"),
-    where="node = ?1 AND removing = 0 AND EXISTS (SELECT 1 FROM vm "
-    "JOIN replica own ON own.vm = vm.id AND own.node = vm.node "
-    "LEFT JOIN replica_found f ON f.vm = vm.id AND f.node = vm.node WHERE vm.id = replica.vm AND vm.node <> ?1 "
-    "AND vm.id IN (SELECT vm FROM vm_disk WHERE path GLOB '/dev/drbd*') "
-    "AND (own.detached OR f.disk IN ('missing', 'inconsistent', 'outdated')))",
+    where=f"node = ?1 AND {IS_NEEDED}",
     level=3,
 )
 
@@ -30,6 +27,7 @@ MANIFEST: Final = Feature(
     actions=(
         queries.ListReplicas,
         reports.ReportReplica,
+        reports.ReportKeptCopy,
         reports.ReportReplicaRemoved,
         protection.ReportProtected,
         protection.ReportUnprotected,
@@ -65,6 +63,10 @@ MANIFEST: Final = Feature(
         "vm.unreplicated": "the disks of VM {name} are only on {node} now",
         "vm.copies-connected": "the copies of the disks of VM {name} on {nodes} are connected again",
         "vm.copies-separated": "the copies of the disks of VM {name} on {nodes} are not connected",
+        "vm.copy-failed": "the copy of the disks of VM {name} on {node} was detached after an error, or in a full pool",
+        "vm.copy-restored": "the copy of the disks of VM {name} on {node} is up to date again",
+        "vm.copies-retained": "the copy of the deleted VM {name} on {node} may lack writes, so the one on {other} is "
+        "retained, too",
         "vm.copies-differ": "the copies of the disks of VM {name} on {nodes} differ, and one has to be chosen",
     },
 )

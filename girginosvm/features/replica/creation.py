@@ -3,6 +3,7 @@
 from girginosvm.features.replica.service import end_protection, free_minor, free_port
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def insert_set(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
@@ -19,6 +20,12 @@ def insert_set(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
         discards="",
         forced="",
     )
+    _make_verifiable(tx, vm.id)
+
+
+@since(level=3)
+def _make_verifiable(tx: Tx, vm: str) -> None:
+    tx.execute("UPDATE replica_set SET verifiable = 1 WHERE vm = ?", (vm,))
 
 
 def insert_disk(tx: Tx, vm: str, n: int, *, pool: str, backing: str, size_bytes: int) -> None:

@@ -26,6 +26,14 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     vm_node: str
     can_be_protected: bool
     moves: bool
+    stops: bool
+    attach_requested: bool | None = None
+    undecided: bool = False
+
+
+class _OtherCopy(Record, frozen=True, kw_only=True):
+    detached: bool
+    undecided: bool = False
 
 
 class _Peer(Record, frozen=True, kw_only=True):
@@ -54,8 +62,7 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
     """All copies on the context's node, in order of VM. Secrets are still encrypted, and addresses may be names."""
     rows = reader.load(
         _OwnCopy,
-        "SELECT r.*, s.name, s.port, s.secret, s.attempt, s.discards, s.forced, s.protected, s.epoch, "
-        "ifnull(vm.node, '') AS vm_node, "
+        "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
         "ifnull(m.source <> m.target, 0) AS moves FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
@@ -93,7 +100,11 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         disks=tuple(
             ReplicaDisk(disk.n, disk.minor, context.host_path(disk.backing), disk.size_bytes) for disk in disks
         ),
+        verifiable=row.verifiable,
     )
+    other = reader.load_one(_OtherCopy, "SELECT * FROM replica WHERE vm = ? AND node <> ?", (vm, context.node))
+    # The end of a migration chooses the copy of the VM's node. That choice does not count once this copy has failed.
+    is_needed = row.vm_node != context.node and other is not None and other.detached
     lease = LeaseSpec(
         vm=vm,
         role="none",
@@ -116,10 +127,14 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         is_known=row.created,
         was_detached=row.detached,
         attempt=row.attempt,
-        discarded_node=row.discards,
+        discarded_node="" if is_needed and row.discards == context.node else row.discards,
         is_forced=row.forced == context.node == row.vm_node and not row.moves,
         wants_protection=policy.armed and row.can_be_protected,
         is_protected=row.protected,
         epoch=row.epoch,
         lease=lease,
+        is_stopping=row.stops,
+        attach_requested=row.attach_requested,
+        waits_for_other=row.undecided and other is not None,
+        other_waits=other is not None and other.undecided,
     )

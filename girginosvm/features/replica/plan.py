@@ -10,10 +10,15 @@ import msgspec
 
 from girginosvm.core.host.leases import LeaseRole, LeaseSpec, ObservedLease
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
+from girginosvm.features.replica.failures import Failure
 
 
 class Ensure(msgspec.Struct, frozen=True):
     """Create the volumes of a new copy, and bring the resource up or change it."""
+
+
+class TakeDown(msgspec.Struct, frozen=True):
+    """Take the resource down, so that DRBD forgets which data it has last used."""
 
 
 class AllowTwoPrimaries(msgspec.Struct, frozen=True):
@@ -44,6 +49,12 @@ class Reconnect(msgspec.Struct, frozen=True):
 
 class Remove(msgspec.Struct, frozen=True):
     """End the replication here, and delete this copy unless it is kept."""
+
+
+class ConfirmKept(msgspec.Struct, frozen=True):
+    """Record in the log whether the copy that is retained of a deleted VM has all its data."""
+
+    is_current: bool
 
 
 class SetFencing(msgspec.Struct, frozen=True):
@@ -77,7 +88,18 @@ class StopGuest(msgspec.Struct, frozen=True):
 
 
 ProtectionStep = SetFencing | ResumeWrites | SetLease | BeginProtection | EndProtection | StopGuest
-Step = Ensure | AllowTwoPrimaries | SkipFirstSync | Promote | Demote | Reconnect | Remove | ProtectionStep
+Step = (
+    Ensure
+    | TakeDown
+    | AllowTwoPrimaries
+    | SkipFirstSync
+    | Promote
+    | Demote
+    | Reconnect
+    | ConfirmKept
+    | Remove
+    | ProtectionStep
+)
 
 
 class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,8 +107,10 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
 
     ``is_new``: the VM has never used the replicated disks. ``is_known``: this copy was complete before, so a missing
     volume is not replaced by an empty one. ``has_vm``: the VM is on this node. ``discarded_node``: its copy may be
-    overwritten where the copies differ. ``lease`` has neither role nor secret. ``was_detached``: the VM has written
-    to the other copy only, after an error of this one.
+    overwritten where the copies differ. ``lease`` has neither role nor secret. ``was_detached``: this copy has had an
+    error, and has not caught up since. ``attach_requested`` is None below feature level 3, where only ``attempt`` shows
+    a request. ``waits_for_other`` and ``other_waits``: this copy of a deleted VM, or the other one, may be deleted only
+    if the one that is retained has all the data.
     """
 
     spec: ReplicaSpec
@@ -106,6 +130,10 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     is_protected: bool
     epoch: int
     lease: LeaseSpec
+    is_stopping: bool = False
+    attach_requested: bool | None = None
+    waits_for_other: bool = False
+    other_waits: bool = False
 
 
 class LocalState(msgspec.Struct):
@@ -119,6 +147,7 @@ class LocalState(msgspec.Struct):
     next_reconnect_ms: int = 0
     planned: tuple[Step, ...] = ()
     waits_for_quorum: bool = False
+    failure: Failure | None = None
 
 
 def plan(
@@ -128,18 +157,43 @@ def plan(
     if observed is not None and observed.primary and observed.suspended and not desired.has_vm:
         return (StopGuest(), ResumeWrites())
     if desired.is_removed:
-        return (Remove(),)
+        return _plan_removal(desired, observed)
     if observed is None:
         return (Ensure(),)
     if steps := _plan_protection(desired, observed, lease, now_ms) or _plan_lease(desired, observed, lease):
         return steps
     if observed.primary and not (desired.has_vm or desired.has_two_primaries):
         return (Demote(),)
-    # DRBD detaches a disk after an error. During a migration, the options of the resource are not those of its file.
-    attaches = observed.disk == "missing" and desired.attempt != state.applied_attempt
-    if (state.applied != desired.spec or attaches) and not desired.has_two_primaries:
-        return (Ensure(),)
+    # During a migration, the options of the resource are not those of its file.
+    if not desired.has_two_primaries and (steps := _plan_resource(desired, observed, state)):
+        return steps
     return (*_plan_connection(desired, observed, state, now_ms), *_plan_promotion(desired, observed, lease, now_ms))
+
+
+def _plan_removal(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:
+    if desired.waits_for_other:
+        return ()
+    if not desired.other_waits:
+        return (Remove(),)
+    is_current = (
+        observed is not None
+        and observed.disk == "up-to-date"
+        and (observed.is_compared or (observed.primary and all(peer.connection != "off" for peer in observed.peers)))
+    )
+    return (ConfirmKept(is_current), Remove())
+
+
+def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> tuple[Step, ...]:
+    """Change the resource, or attach a disk. A disk that has failed stays detached until there is a reason to try it.
+
+    The order of the two nodes does not matter: DRBD refuses a copy that lacks writes until the other one is attached.
+    """
+    if observed.disk != "missing":
+        return (Ensure(),) if state.applied != desired.spec else ()
+    if desired.is_forced and not observed.is_usable:
+        return (TakeDown(), Ensure())
+    is_requested = desired.attempt != state.applied_attempt and desired.attach_requested is not False
+    return (Ensure(),) if is_requested or not observed.has_failed or state.failure is Failure.WAS_FULL else ()
 
 
 def _plan_protection(
@@ -149,6 +203,10 @@ def _plan_protection(
         return (SetFencing(False),) if observed.fencing else ()
     if not desired.has_vm:
         return ()
+    if observed.disk != "up-to-date" and observed.peers and not observed.is_connected:
+        # This node cannot continue alone, so the standby node keeps its right to the VM. Writes are suspended only if
+        # another disk still works. Completing them would leave no copy with all data, but QEMU cannot end before.
+        return (EndProtection(False), ResumeWrites()) if observed.suspended and desired.is_stopping else ()
     if desired.wants_protection and observed.has_current_secondary and lease.is_fresh(now_ms):
         if not desired.is_protected:
             return (SetFencing(True), SetLease("enforce"), BeginProtection())
@@ -194,7 +252,7 @@ def _plan_promotion(
         return ()
     if not desired.has_vm:
         return (Promote(False),) if desired.has_two_primaries and observed.is_in_sync else ()
-    if desired.was_detached and not (observed.is_in_sync or desired.is_forced):
+    if desired.was_detached and not (observed.is_compared or desired.is_forced):
         return ()
     # After a boot with fencing, DRBD 9 cannot know whether the other node has taken over. The log does.
     force = desired.is_forced or (observed.disk == "consistent" and not observed.is_connected)

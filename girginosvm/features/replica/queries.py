@@ -18,7 +18,7 @@ SELECT r.vm || ' ' || r.node AS id, s.created_index, r.vm AS vm_id, ifnull(vm.na
   ifnull(node.name, r.node) AS node_name, r.removing, ifnull(vm.node = r.node, 0) AS has_vm,
   ifnull(f.disk, 'missing') AS disk, ifnull(f.connection, '') AS connection,
   ifnull(f.synced_percent, 0) AS synced_percent, ifnull(f.changed_bytes, 0) AS changed_bytes,
-  ifnull(f.problem, '') AS problem, ifnull(f.at_ms, 0) AS at_ms
+  ifnull(f.problem_code, '') AS problem_code, ifnull(f.problem, '') AS problem, ifnull(f.at_ms, 0) AS at_ms
 FROM replica r JOIN replica_set s ON s.vm = r.vm LEFT JOIN vm ON vm.id = r.vm LEFT JOIN node ON node.id = r.node
 LEFT JOIN replica_found f ON f.vm = r.vm AND f.node = r.node"""
 _COLUMNS: Final = {
@@ -45,6 +45,7 @@ class _ListedCopy(Record, frozen=True, kw_only=True):
     connection: str
     synced_percent: int
     changed_bytes: int
+    problem_code: str
     problem: str
     at_ms: int
 
@@ -80,6 +81,7 @@ def _to_response(reader: Reader, row: _ListedCopy, stale: frozenset[str]) -> Rep
         synced_percent=row.synced_percent,
         changed_bytes=row.changed_bytes,
         problem=row.problem,
+        problem_code=row.problem_code,
         since=rfc3339(row.at_ms) if row.at_ms else "",
         devices=list(replicas.device_paths(reader, row.vm_id).values()),
     )

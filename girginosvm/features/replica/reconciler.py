@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from functools import partial
 from typing import Final
 
-from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
+from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.host.leases import ObservedLease
+from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
+from girginosvm.features.replica.failures import (
+    Failure,
+    describe_doubt,
+    describe_failure,
+    next_failure,
+    reported_failure,
+)
 from girginosvm.features.replica.load_desired import ReplicaRows, load_replicas
 from girginosvm.features.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replica.records import ObservedCopy
@@ -31,6 +40,7 @@ _REPORTED: Final = (
     "changed_bytes",
     "problem_code",
     "problem",
+    "peer_disk",
 )
 
 
@@ -49,6 +59,7 @@ class ReplicaReconciler:
         "vm_nic",
         "vm_migration",
         "member",
+        "member_vote",
         "node_away",
         "ha_policy",
         "ha_vm",
@@ -76,7 +87,12 @@ class ReplicaReconciler:
         is_changing = False
         for desired in rows.desired:
             vm = desired.spec.vm
-            replica, state = observed.get(vm), self._states.setdefault(vm, LocalState())
+            replica, state = observed.get(vm), self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm)))
+            if replica is not None and replica.has_failed:
+                if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
+                    queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
+            elif vm not in active:
+                state.failure = None
             steps = plans.plan(desired, replica, leases.get(vm, ObservedLease()), state, now_ms)
             if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                 queue.cancel(vm)  # a guest may be waiting for the new steps
@@ -90,6 +106,16 @@ class ReplicaReconciler:
             is_changing |= replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
             is_changing |= now_ms < state.next_reconnect_ms
         return _CHECK_INTERVAL_S if is_changing else None
+
+    async def _check_pools(self, desired: DesiredReplica, state: LocalState) -> None:
+        """Find out whether a pool of a detached copy is full. It is a task of its own: a failed disk may hang."""
+        are_full = False
+        for pool in sorted(set(desired.pools)):
+            with contextlib.suppress(HostError):  # a pool that cannot be read has another fault
+                are_full |= is_full(await self._context.host.volumes.facts(pool))
+        before, state.failure = state.failure, next_failure(state.failure, is_full=are_full)
+        if state.failure is before:
+            await asyncio.sleep(_CHECK_INTERVAL_S)  # the end of a task starts the next round
 
     async def _follow_events(self) -> None:
         """Start a round when DRBD reports a change."""
@@ -131,15 +157,45 @@ class ReplicaReconciler:
         self, desired: DesiredReplica, replica: ObservedReplica | None, before: ObservedCopy | None, queue: WorkQueue
     ) -> None:
         vm = desired.spec.vm
-        subject, problem = f"{vm} report", self._problems.get(vm)
+        subject, problem = (
+            f"{vm} report",
+            self._problems.get(vm) or _lasting_problem(desired, replica, self._states[vm]),
+        )
         if desired.is_removed or subject in queue.active() or (replica is None and problem is None):
             return
         report = _report(self._context.node, vm, replica, problem)
-        if before is None or any(getattr(report, name) != getattr(before, name) for name in _REPORTED):
+        # A late report of the other node can mark this copy as detached when it has caught up already.
+        if before is None or _differs(report, before) or (desired.was_detached and report.shows_current_copy()):
             queue.submit(subject, partial(self._propose, report))
 
     async def _propose(self, report: ReportReplica) -> None:
-        await self._context.propose(report)
+        try:
+            await self._context.propose(report)
+        except (NoQuorum, OutcomeUnknown):  # a growing pause would let commands rely on an old report
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+
+
+def _first_state(desired: DesiredReplica, report: ObservedCopy | None) -> LocalState:
+    """Return what a new process knows. Below feature level 3 it takes the last request for carried out."""
+    return LocalState(
+        applied_attempt=desired.attempt if desired.attach_requested is None else -1,
+        failure=reported_failure(report.problem_code) if report else None,
+    )
+
+
+def _lasting_problem(desired: DesiredReplica, replica: ObservedReplica | None, state: LocalState) -> Problem | None:
+    """Return what is wrong with a copy although no step has failed."""
+    if replica is None:
+        return None
+    if replica.has_failed:
+        return describe_failure(state.failure, desired.name) if state.failure else None
+    waits = desired.has_vm and desired.was_detached and not replica.primary and replica.peer_disk != "up-to-date"
+    return describe_doubt(desired.name) if waits else None
+
+
+def _differs(report: ReportReplica, before: ObservedCopy) -> bool:
+    """Return whether a report says something new. What the cluster's feature level does not store is None."""
+    return any(getattr(before, name) not in (getattr(report, name), None) for name in _REPORTED)
 
 
 def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Problem | None) -> ReportReplica:
@@ -150,12 +206,13 @@ def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Proble
         vm=vm,
         node=node,
         is_primary=bool(replica and replica.primary),
-        disk=replica.disk if replica else "missing",
+        disk=replica.known_disk if replica else "missing",
         connection=next((state for state in ("off", "connecting", "connected") if state in connections), ""),
         synced_percent=percent if percent in (0, 100) else percent // _PERCENT_STEP * _PERCENT_STEP,
         changed_bytes=_rounded(max((peer.out_of_sync_bytes for peer in peers), default=0)),
         problem_code=problem.code if problem else "",
         problem=problem.detail[:1000] if problem else "",
+        peer_disk=replica.peer_disk if replica else "unknown",
     )
 
 

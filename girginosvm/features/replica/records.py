@@ -15,6 +15,7 @@ class ReplicaSet(Record, frozen=True, kw_only=True):
     forced: str
     protected: bool
     epoch: int
+    verifiable: bool = False
 
 
 class ObservedCopy(Record, frozen=True, kw_only=True):
@@ -29,3 +30,4 @@ class ObservedCopy(Record, frozen=True, kw_only=True):
     changed_bytes: int
     problem_code: str
     problem: str
+    peer_disk: str | None = None  # None below feature level 3

@@ -9,10 +9,12 @@ from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.replica import failures, legacy
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 Vm = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -24,7 +26,7 @@ Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
     summary="Report the state of a copy of replicated disks",
     audit="report the copy of VM {vm} on node {node}",
     response=dict[str, bool],
-    levels=(2,),
+    levels=(2, 3),
 )
 class ReportReplica(Command, frozen=True, kw_only=True):
     """Sent when something has changed. The node on which the VM is also decides about events."""
@@ -39,6 +41,7 @@ class ReportReplica(Command, frozen=True, kw_only=True):
     problem_code: Annotated[str, field("Error code, if there is a problem.", max_length=64)] = ""
     problem: Annotated[str, field("Description of the problem.", max_length=1000)] = ""
     sequence: ReportNumber = 0
+    peer_disk: Annotated[str, field("State of the other copy, or unknown.", max_length=16, since=2)] = "unknown"
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
@@ -47,7 +50,8 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         nodes.reject_stale_report(tx, self.node, f"replica {self.vm}", self.sequence)
         before = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", (self.vm, self.node))
         tx.execute(
-            "INSERT OR REPLACE INTO replica_found VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            "INSERT OR REPLACE INTO replica_found (vm, node, is_primary, disk, connection, synced_percent, "
+            "changed_bytes, problem_code, problem, at_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             (
                 self.vm,
                 self.node,
@@ -62,6 +66,7 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             ),
         )
         self._update_replica_set(tx)
+        self._track_writes(tx)
         if self.problem_code:
             operations.finish(tx, f"{self.vm} copy", 1, code=self.problem_code, problem=self.problem)
         elif self.disk == "up-to-date":
@@ -73,6 +78,11 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             self._record_change(tx, row, before["connection"] if before else "")
         return {"accepted": True}
 
+    def shows_current_copy(self) -> bool:
+        """Return whether this copy has caught up after an error. A secondary reports itself as up to date only
+        after a comparison with the other copy, unless there is none."""
+        return self.disk == "up-to-date" and (self.is_primary or bool(self.connection))
+
     def _update_replica_set(self, tx: Tx) -> None:
         """Update the flags of the copy and of its set from this report.
 
@@ -82,16 +92,35 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         copy, is_connected = (self.vm, self.node), self.connection == "connected"
         if self.disk != "missing":
             tx.execute("UPDATE replica SET created = 1 WHERE vm = ? AND node = ? AND created = 0", copy)
-        if self.is_primary and self.disk == "missing":
-            tx.execute("UPDATE replica SET detached = 1 WHERE vm = ? AND node = ?", copy)
-        elif self.disk == "up-to-date" and (is_connected or self.is_primary):
-            tx.execute("UPDATE replica SET detached = 0 WHERE vm = ? AND node = ? AND detached = 1", copy)
         if self.is_primary:
             tx.execute("UPDATE replica_set SET forced = '' WHERE vm = ? AND forced = ?", copy)
         elif is_connected and self.disk == "up-to-date":
             tx.execute("UPDATE replica_set SET discards = '' WHERE vm = ? AND discards = ?", copy)
+
+    @since(version=2, before=legacy.track_writes)
+    def _track_writes(self, tx: Tx) -> None:
+        """Record which copy may lack writes. A node also speaks for the other one, whose agent may not be running."""
+        copy = (self.vm, self.node)
+        tx.execute("UPDATE replica_found SET peer_disk = ? WHERE vm = ? AND node = ?", (self.peer_disk, *copy))
         if self.is_primary and tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", copy):
-            tx.execute("UPDATE replica_set SET wrote_alone = ? WHERE vm = ?", (int(not is_connected), self.vm))
+            self._track_lone_writes(tx)
+        if self.disk == "missing" and (self.is_primary or self.problem_code in failures.PROBLEM_CODES):
+            _set_detached(tx, *copy, detached=True)
+        elif self.shows_current_copy():
+            _set_detached(tx, *copy, detached=False)
+        if self.peer_disk == "missing" and (other := replicas.other_node(tx, *copy)):
+            _set_detached(tx, self.vm, other, detached=True)
+        if self.disk != "missing":
+            tx.execute("UPDATE replica SET attach_requested = 0 WHERE vm = ? AND node = ? AND attach_requested", copy)
+
+    def _track_lone_writes(self, tx: Tx) -> None:
+        if self.peer_disk == "up-to-date":
+            tx.execute("UPDATE replica_set SET wrote_alone = 0 WHERE vm = ?", (self.vm,))
+            return
+        # A node whose only disk was detached before has written nothing by itself.
+        had_no_disk = self.disk != "up-to-date" and replicas.is_detached(tx, self.vm, self.node)
+        if not had_no_disk or len(replicas.device_paths(tx, self.vm)) > 1:
+            tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ?", (self.vm,))
 
     def _record_change(self, tx: Tx, row: Row, before: str) -> None:
         if self.connection == before:
@@ -104,6 +133,46 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             tx.event("vm.copies-separated", "vm", self.vm, event_text("vm.copies-separated", **names))
         elif self.connection == "connected" and before:
             tx.event("vm.copies-connected", "vm", self.vm, event_text("vm.copies-connected", **names))
+
+
+def _set_detached(tx: Tx, vm: str, node: str, *, detached: bool) -> None:
+    sql = "UPDATE replica SET detached = ?1 WHERE vm = ?2 AND node = ?3 AND detached <> ?1"
+    if tx.execute(sql, (int(detached), vm, node)):
+        kind, name = "vm.copy-failed" if detached else "vm.copy-restored", _name(tx, vm)
+        tx.event(kind, "vm", vm, event_text(kind, name=name, node=nodes.node_name(tx, node)))
+
+
+def _name(tx: Tx, vm: str) -> str:
+    return str(tx.value("SELECT name FROM replica_set WHERE vm = ?", (vm,)))
+
+
+@action(
+    "POST /v1/vms/{vm}/replicas/kept",
+    permission="replica.report",
+    summary="Report whether the retained copy of a deleted VM has all its data",
+    audit="report the retained copy of VM {vm} on node {node}",
+    response=dict[str, bool],
+    levels=(3,),
+)
+class ReportKeptCopy(Command, frozen=True, kw_only=True):
+    """Sent by the node that had the VM, when its guest has ended. The other copy is then deleted, or retained too."""
+
+    vm: Vm
+    node: Node
+    is_current: Annotated[bool, field("This copy is known to have every write.")]
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        nodes.require_own_node(tx, self.node)
+        other = tx.value("SELECT node FROM replica WHERE vm = ? AND node <> ? AND undecided = 1", (self.vm, self.node))
+        if other is None:
+            return {"accepted": False}
+        sql = "UPDATE replica SET undecided = 0, keeps = ? WHERE vm = ? AND node = ?"
+        tx.execute(sql, (int(not self.is_current), self.vm, other))
+        if not self.is_current:
+            names = {"node": nodes.node_name(tx, self.node), "other": nodes.node_name(tx, other)}
+            text = event_text("vm.copies-retained", name=_name(tx, self.vm), **names)
+            tx.event("vm.copies-retained", "vm", self.vm, text)
+        return {"accepted": True}
 
 
 @action(
@@ -125,7 +194,7 @@ class ReportReplicaRemoved(Command, frozen=True, kw_only=True):
         row = tx.one("SELECT * FROM replica WHERE vm = ? AND node = ? AND removing = 1", (self.vm, self.node))
         if row is None:
             return {"vm": self.vm}
-        name = tx.value("SELECT name FROM replica_set WHERE vm = ?", (self.vm,))
+        name = _name(tx, self.vm)
         for disk in tx.all("SELECT * FROM replica_disk WHERE vm = ? ORDER BY n", (self.vm,)) if row["keeps"] else ():
             storage.insert_retained_disk(
                 tx, self.node, disk["backing"], pool=disk["pool"], size_bytes=disk["size_bytes"], image="", vm_name=name

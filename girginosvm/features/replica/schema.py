@@ -4,7 +4,12 @@ The space for the copy on the VM's own node is reserved by the rows of ``vm_disk
 VM is deleted with its lost node, the other copies are kept as retained disks.
 
 ``protected``: see ``protection.py``; ``epoch`` rises whenever it is set or cleared. ``wrote_alone``: the other copy is
-known to lack writes. ``discards``: the node whose copy may be overwritten where the copies differ.
+known to lack writes. ``discards``: the node whose copy may be overwritten where the copies differ. ``verifiable``: see
+``ReplicaSpec``; it is fixed when the set is created, since both nodes must agree on it. ``absent_voters``: the names
+of the voting nodes whose absence has ended the protection.
+
+Of a copy, ``detached``: it has had an error, and has not caught up since. ``attach_requested``: a user wants it to be
+attached again. ``undecided``: its VM was deleted, and the VM's node has yet to say whether its own copy is enough.
 """
 
 from typing import Final
@@ -60,5 +65,16 @@ CREATE TRIGGER replicated_vm_moved AFTER UPDATE OF node ON vm WHEN new.node <> o
 END;
 """,
         level=2,
+    ),
+    SchemaChange(
+        2,
+        """
+ALTER TABLE replica_set ADD COLUMN verifiable INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE replica_set ADD COLUMN absent_voters TEXT NOT NULL DEFAULT '';
+ALTER TABLE replica ADD COLUMN attach_requested INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE replica ADD COLUMN undecided INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE replica_found ADD COLUMN peer_disk TEXT NOT NULL DEFAULT '';
+""",
+        level=3,
     ),
 )

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.needed_copies import needed_copy_error, needed_node
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm_view import VmView
@@ -97,6 +98,35 @@ def is_copy_down(db: Reader | Tx, vm: str, node: str) -> bool:
     return db.one(sql, (vm, node)) is not None
 
 
+def other_node(db: Reader | Tx, vm: str, node: str) -> str:
+    """Return the node that has the other copy of a VM's disks, or an empty text."""
+    return next((other for other in replica_nodes(db, vm) if other != node), "")
+
+
+def is_detached(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a copy has had an error, and has not caught up since."""
+    return db.one("SELECT 1 FROM replica WHERE vm = ? AND node = ? AND detached = 1", (vm, node)) is not None
+
+
+def lacks_writes(db: Reader | Tx, vm: str, standby: str) -> bool:
+    """Return whether the standby node's copy is known to have missed writes: it was away, or has had an error."""
+    sql = "SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0"
+    return db.one(sql, (vm,)) is not None or is_detached(db, vm, standby)
+
+
+def has_every_write(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node has last reported its copy as up to date and connected, and no error is known of it."""
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND disk = 'up-to-date' AND connection = 'connected'"
+    return db.one(sql, (vm, node)) is not None and not is_detached(db, vm, node)
+
+
+@since(level=3)
+def require_current_own_copy(tx: Tx, row: VmView) -> None:
+    """Raise SafetyCheckFailed ``replica-needed`` if a VM depends on the copy of its standby node."""
+    if standby := needed_node(tx, row.id):
+        raise needed_copy_error(row.name, nodes.node_name(tx, row.node), nodes.node_name(tx, standby))
+
+
 def end_protection(tx: Tx, vm: str) -> None:
     """Forbid a failover until the VM's node has checked everything again."""
     if row := tx.one("SELECT name FROM replica_set WHERE vm = ? AND protected = 1", (vm,)):
@@ -113,8 +143,14 @@ def discard_copy(tx: Tx, vm: str, node: str) -> None:
 
 
 def reconnect(tx: Tx, vm: str) -> int:
-    """Connect the copies of a VM again, or those of all VMs if ``vm`` is empty. Returns the number of VMs."""
+    """Attach and connect the copies of a VM again, or of all VMs if ``vm`` is empty. Returns the number of VMs."""
+    _request_attach(tx, vm)
     return tx.execute("UPDATE replica_set SET attempt = attempt + 1 WHERE ? IN ('', vm)", (vm,))
+
+
+@since(level=3)
+def _request_attach(tx: Tx, vm: str) -> None:
+    tx.execute("UPDATE replica SET attach_requested = 1 WHERE ? IN ('', vm) AND detached = 1", (vm,))
 
 
 def force_primary(tx: Tx, vm: str, node: str) -> None:
@@ -144,7 +180,14 @@ def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None
     """Remove the copies of a VM that is deleted. With ``keeps_disks``, the copy on ``node`` becomes a retained disk."""
     if keeps_disks:
         tx.execute("UPDATE replica SET keeps = 1 WHERE vm = ? AND node = ? AND removing = 0", (vm, node))
+        _keep_other_copy(tx, vm, node)
     remove_replicas(tx, vm)
+
+
+@since(level=3)
+def _keep_other_copy(tx: Tx, vm: str, node: str) -> None:
+    """Keep the other copy until ``node`` has confirmed that its own has all data. Its last report may be too old."""
+    tx.execute("UPDATE replica SET keeps = 1, undecided = 1 WHERE vm = ? AND node <> ? AND removing = 0", (vm, node))
 
 
 def rename(tx: Tx, vm: str, name: str) -> None:

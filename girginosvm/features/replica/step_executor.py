@@ -23,7 +23,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
-from girginosvm.features.replica.reports import ReportReplicaRemoved
+from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplicaRemoved
 
 # The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
 _POWER_OFF_TIMEOUT_S: Final = 5.0
@@ -38,6 +38,9 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
         case plans.Ensure():
             await _ensure(context, desired)
             state.applied, state.applied_attempt, state.two_primaries = desired.spec, desired.attempt, None
+            state.failure = None
+        case plans.TakeDown():
+            await replicas.remove(vm)
         case plans.AllowTwoPrimaries(allowed):
             await replicas.allow_two_primaries(vm, allowed=allowed)
             state.two_primaries = allowed
@@ -53,6 +56,8 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
             state.attempt, state.two_primaries = desired.attempt, None
             delay_s = retry_delay_s(state.reconnects, first_s=1, max_s=60)
             state.next_reconnect_ms = context.clock.monotonic_ms() + int(delay_s * 1000)
+        case plans.ConfirmKept(is_current):
+            await context.propose(ReportKeptCopy(vm=vm, node=context.node, is_current=is_current))
         case plans.Remove():
             await _remove(context, desired)
         case _:

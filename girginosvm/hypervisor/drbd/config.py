@@ -64,6 +64,8 @@ def resource_text(
         net += "        rr-conflict retry-connect;\n"
         quoted = " ".join(f'"{name}"' for name in names.values())
         mesh = f"    connection-mesh {{\n        hosts {quoted};\n    }}\n" if len(names) > 1 else ""
+    if spec.verifiable:
+        net += "        verify-alg sha256;\n"
     if fencing and major >= 9:
         net += f"        fencing {FENCING};\n"
     elif fencing:

@@ -15,6 +15,8 @@ _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 _PACKAGES: Final = "dnf install drbd9x-utils kmod-drbd9x (from ELRepo)"
 _STATUS: Final = Path("/proc/drbd")
 _TRANSPORT: Final = Path("/sys/module/drbd_transport_tcp")
+# The RPM has the same ones in girginosvm.modprobe, with their reasons. A module ignores an option that it lacks.
+MODULE_OPTIONS: Final = ("usermode_helper=disabled", "max_parallel_resyncs=2")
 # By minor version of DRBD 9. Earlier releases can call two copies equal that differ.
 _FIRST_SAFE_RELEASES: Final = {2: (9, 2, 19), 3: (9, 3, 3)}
 
@@ -49,8 +51,7 @@ async def load() -> int:
     if version >= 9 and not _TRANSPORT.exists():
         await _modprobe("drbd_transport_tcp")
     elif not version:
-        # Otherwise DRBD 9 starts drbdadm before each resync, and drops the connection when that fails, as with SELinux.
-        await _modprobe("drbd", "usermode_helper=disabled")
+        await _modprobe("drbd", *MODULE_OPTIONS)
         version = loaded_version()
         if version >= 9:
             await _modprobe("drbd_transport_tcp")

@@ -1,7 +1,8 @@
 """The driver ``Replicas`` of a real host: one DRBD resource for each VM.
 
 Its files are in a directory that is empty after a boot: ``<vm>.res`` for drbdadm, ``<vm>.conf``, which includes it, and
-``<vm>.json`` with the specification. ``<vm>.fencing`` exists while fencing may be on.
+``<vm>.json`` with the specification. ``<vm>.fencing`` exists while fencing may be on, and ``<vm>.connected`` records
+``ObservedReplica.was_connected``.
 """
 
 from __future__ import annotations
@@ -58,10 +59,19 @@ class DrbdReplicas:
         """See ``Replicas``."""
         resources = await self._status()
         ours = ((vm, self._applied(vm)) for vm in sorted(resources))
-        return tuple(
-            status.describe(applied.spec, resources[vm], fencing=self._has_fencing(vm))
-            for vm, applied in ours
-            if applied is not None
+        return tuple(self._describe(applied, resources[vm]) for vm, applied in ours if applied is not None)
+
+    def _describe(self, applied: _Applied, resource: status.ResourceStatus) -> ObservedReplica:
+        """Add to the state of a resource what DRBD does not remember."""
+        vm = applied.spec.vm
+        replica, marker = (
+            status.describe(applied.spec, resource, fencing=self._has_fencing(vm)),
+            self._path(vm, "connected"),
+        )
+        if replica.is_compared and not marker.exists():
+            marker.touch(mode=0o600)
+        return msgspec.structs.replace(
+            replica, has_failed=applied.complete and replica.disk == "missing", was_connected=marker.exists()
         )
 
     async def ensure(self, spec: ReplicaSpec) -> None:
@@ -70,12 +80,10 @@ class DrbdReplicas:
         applied, resource = self._applied(spec.vm), (await self._status()).get(spec.vm)
         if resource is None:
             self._path(spec.vm, "fencing").unlink(missing_ok=True)
-        if (
-            applied is None
-            or not applied.complete
-            or resource is None
-            or status.describe(spec, resource).disk == "missing"
-        ):
+        attaches = resource is None or status.describe(spec, resource).disk == "missing"
+        if attaches:
+            self._path(spec.vm, "connected").unlink(missing_ok=True)
+        if applied is None or not applied.complete or attaches:
             await self._bring_up(spec, version)
         elif applied.spec != spec:
             # Only a larger size leaves the connections as they are: adjust(8) would connect copies that have given up.
@@ -170,7 +178,7 @@ class DrbdReplicas:
         if vm in await self._status():
             self._check(applied.spec, await run("drbdsetup", "down", vm))
         await self._detach(applied.spec.disks)
-        for suffix in ("conf", "res", "fencing", "json"):  # the last one is needed to repeat this
+        for suffix in ("conf", "res", "fencing", "connected", "json"):  # the last one is needed to repeat this
             self._path(vm, suffix).unlink(missing_ok=True)
 
     async def events(self) -> AsyncIterator[str]:

@@ -21,6 +21,8 @@ import msgspec
 
 UP_TO_DATE: Final = "up-to-date"
 INCONSISTENT: Final = "inconsistent"
+OUTDATED: Final = "outdated"
+MISSING: Final = "missing"
 
 
 class FakeCopy(msgspec.Struct):
@@ -40,17 +42,37 @@ class FakeCopy(msgspec.Struct):
     discards: bool = False
     fencing: bool = False
     suspended: bool = False
+    flushed: str | None = None  # the content that a power loss leaves, while the last write is only in a cache
+    has_lost_cache: bool = False
+    fails: bool = False  # its volume fails all writes: the disk is broken, or the pool is full
+    is_marked: bool = False  # its metadata says that it is outdated
+    exposed: str = ""  # the generation that this host has last seen a primary write to, in whichever copy
+    is_refused: bool = False  # the last attempt to attach it has failed
+
+    def is_older_than(self, generation: str) -> bool:
+        """Return whether this copy lacks a generation of the data."""
+        return bool(generation) and generation not in self.history
+
+    def attach(self) -> None:
+        """Use the volume again after an error, in the state that its metadata has."""
+        self.disk = INCONSISTENT if not self.history else OUTDATED if self.is_marked else UP_TO_DATE
+        self.is_marked = self.is_refused = False
 
 
 class FakeResource(msgspec.Struct):
     """All copies, by node. Tests change ``cut`` (no copy reaches another), ``sync_percent`` (a resync stops there
-    until it is 100 again) and the copies; ``up = False`` is a host that has lost power."""
+    until it is 100 again) and the copies; ``up = False`` is a host that has lost power.
+
+    DRBD 9 marks a copy that it detaches as outdated, if the volume still takes that write. DRBD 8.4 never does, and
+    neither does the fake unless ``marks_failed_copies`` is set.
+    """
 
     copies: dict[str, FakeCopy] = {}
     connected: list[str] = []  # pairs of nodes
     cut: bool = False
     sync_percent: int = 100
     generations: int = 0
+    marks_failed_copies: bool = False
 
     def is_connected(self, node: str, other: str) -> bool:
         """Return whether these two copies are connected."""
@@ -64,13 +86,47 @@ class FakeResource(msgspec.Struct):
         """Mark the data of this copy, and of those connected to it, as different from all others."""
         self.generations += 1
         for copy in (self.copies[node], *self.peers(node)):
-            copy.history = [*copy.history, f"g{self.generations}"]
+            if copy.disk == UP_TO_DATE:
+                copy.history, copy.has_lost_cache = [*copy.history, f"g{self.generations}"], False
+
+    def current_copies(self, node: str) -> list[FakeCopy]:
+        """Return the up-to-date copies that this host reaches."""
+        return [copy for copy in (self.copies[node], *self.peers(node)) if copy.disk == UP_TO_DATE]
+
+    def detach(self, node: str) -> None:
+        """Stop using the volume of a copy, as DRBD does after an error."""
+        copy, peers = self.copies[node], self.peers(node)
+        others_continue = any(each.primary for each in (copy, *peers)) and any(p.disk == UP_TO_DATE for p in peers)
+        copy.disk, copy.is_marked = MISSING, copy.is_marked or (self.marks_failed_copies and others_continue)
+
+    def write(self, node: str, content: str) -> bool:
+        """Write on a primary and flush. Returns whether an up-to-date copy has taken it.
+
+        DRBD does not wait for the flush of the other host, so the last write stays in a cache there.
+        """
+        own = self.copies[node]
+        for name, copy in self.copies.items():
+            if copy.fails and copy.disk != MISSING and (name == node or self.is_connected(node, name)):
+                self.detach(name)
+        current = self.current_copies(node)
+        if not current:
+            return False
+        if any(copy.disk == MISSING and copy.history == current[0].history for copy in (own, *self.peers(node))):
+            self.begin_generation(node)
+        for copy in current:
+            copy.flushed, copy.content = None if copy is own else copy.content, content
+        for copy in (own, *self.peers(node)):
+            copy.exposed = current[0].history[-1]
+        return True
 
     def settle(self) -> None:
         """Connect, compare and copy, until nothing changes by itself."""
         for copy in self.copies.values():
             if not copy.up:
                 copy.primary = copy.two_primaries = copy.discards = copy.fencing = copy.suspended = False
+                copy.exposed = ""
+                if copy.flushed is not None:
+                    copy.content, copy.flushed, copy.has_lost_cache = copy.flushed, None, True
         for pair in combinations(sorted(self.copies), 2):
             self._settle_pair(*pair)
         copies = self.copies.values()
@@ -84,17 +140,29 @@ class FakeResource(msgspec.Struct):
         reachable = not self.cut and one.up and other.up and one.connects and other.connects
         if pair in self.connected and not reachable:
             self.connected.remove(pair)
-            for node in (first, second):
-                if self.copies[node].primary and self.copies[node].fencing:
-                    self.copies[node].suspended = True
-                elif self.copies[node].primary:
+            for node, copy in ((first, one), (second, other)):
+                copy.flushed = None  # the flush has ended by the time that DRBD notices the loss
+                if not copy.primary or copy.disk != UP_TO_DATE:  # without data, requests fail instead of waiting
+                    continue
+                if copy.fencing:
+                    copy.suspended = True
+                else:
                     self.begin_generation(node)
         elif pair not in self.connected and reachable and one.secret == other.secret:
+            for copy, peer in ((one, other), (other, one)):
+                if (
+                    copy.primary
+                    and copy.disk == MISSING
+                    and peer.disk == UP_TO_DATE
+                    and peer.is_older_than(copy.exposed)
+                ):
+                    copy.connects = False  # its guest would read old data
+                    return
             target = _find_target(one, other)
             if (
                 one.two_primaries != other.two_primaries
                 or _are_split(one, other)
-                or (target is not None and target.primary)
+                or (target is not None and target.primary and target.disk == UP_TO_DATE)
             ):
                 one.connects = other.connects = False
                 return
@@ -111,26 +179,31 @@ class FakeResource(msgspec.Struct):
             return
         source = other if target is one else one
         target.disk, target.history = INCONSISTENT, []
-        if self.sync_percent >= 100:
+        if target.fails:
+            target.disk = MISSING
+        elif self.sync_percent >= 100:
+            target.flushed, target.has_lost_cache = None, False
             target.disk, target.history = UP_TO_DATE, list(source.history)
             target.content, source.unsent_bytes, target.unsent_bytes = source.content, 0, 0
 
 
 def _find_target(one: FakeCopy, other: FakeCopy) -> FakeCopy | None:
     """Return the copy that must be overwritten, or None when they are equal or no copy has complete data."""
-    if "missing" in (one.disk, other.disk) or not (one.history or other.history):
+    if MISSING in (one.disk, other.disk) or not (one.history or other.history):
         return None
     if one.history and other.history and one.history[-1] != other.history[-1]:
         if one.history[-1] in other.history or (one.discards and other.history[-1] not in one.history):
             return one
         return other
     outdated = [copy for copy in (one, other) if not copy.history or copy.disk != UP_TO_DATE]
+    # A primary knows which of its writes the other copy has not confirmed as flushed, also after a crash.
+    outdated = outdated or [copy for copy in (one, other) if copy.has_lost_cache]
     return outdated[0] if len(outdated) == 1 else None
 
 
 def _are_split(one: FakeCopy, other: FakeCopy) -> bool:
     """Return whether both copies have data that the other lacks, and neither may be discarded."""
-    if not one.history or not other.history or one.discards or other.discards:
+    if MISSING in (one.disk, other.disk) or not one.history or not other.history or one.discards or other.discards:
         return False
     return one.history[-1] not in other.history and other.history[-1] not in one.history
 

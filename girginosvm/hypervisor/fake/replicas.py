@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
@@ -12,7 +13,14 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
-from girginosvm.hypervisor.fake.replica_link import INCONSISTENT, UP_TO_DATE, FakeCopy, FakeResource, ReplicaLink
+from girginosvm.hypervisor.fake.replica_link import (
+    INCONSISTENT,
+    MISSING,
+    UP_TO_DATE,
+    FakeCopy,
+    FakeResource,
+    ReplicaLink,
+)
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _POLL_S: Final = 0.05
@@ -20,7 +28,8 @@ _POLL_S: Final = 0.05
 
 class FakeReplicas:
     """Resources are in the section ``replicas``. Data of a resource that was taken down is in ``replica_data``, by the
-    path of the first disk. ``problem`` returns what tests write to ``replication``, as ``problem``."""
+    path of the first disk. ``problem`` returns what tests write to ``replication``, as ``problem``. The section
+    ``replicas_connected`` has the VMs for which ``ObservedReplica.was_connected`` is true."""
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
@@ -33,7 +42,13 @@ class FakeReplicas:
     async def observe(self) -> tuple[ObservedReplica, ...]:
         """See ``Replicas``."""
         await self._state.apply_faults("replicas.observe")
-        return self._observe()
+        replicas, known = self._observe(), self._state.section("replicas_connected")
+        if new := {replica.vm: True for replica in replicas if replica.is_compared and replica.vm not in known}:
+            with self._state.edit("replicas_connected") as connected:
+                connected.update(new)
+        return tuple(
+            msgspec.structs.replace(each, was_connected=each.vm in known or each.vm in new) for each in replicas
+        )
 
     async def ensure(self, spec: ReplicaSpec) -> None:
         """See ``Replicas``."""
@@ -46,13 +61,21 @@ class FakeReplicas:
             copy = resource.copies.get(spec.node)
             if copy is None:
                 copy = resource.copies[spec.node] = msgspec.convert(saved or {}, FakeCopy)
+            if not copy.up or copy.disk == MISSING:
+                with self._state.edit("replicas_connected") as connected:
+                    connected.pop(spec.vm, None)
             if not copy.up:
                 copy.up, copy.connects, copy.secret = True, True, spec.secret
-            if copy.disk == "missing":
-                copy.disk, copy.history = INCONSISTENT, []
+            if copy.disk == MISSING:
+                copy.connects = True
+                copy.is_refused = copy.is_older_than(copy.exposed) and not resource.current_copies(spec.node)
+                if not copy.is_refused:
+                    copy.attach()
             copy.wanted_bytes = sum(disk.size_bytes for disk in spec.disks)
             if len(spec.nodes) == 1 or not copy.size_bytes:
                 copy.size_bytes = max(copy.size_bytes, copy.wanted_bytes)
+        if copy.is_refused:
+            raise HostError("replica-failed", "DRBD: Failure: (150) Can only attach to the data we lost last")
 
     async def skip_first_sync(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -64,9 +87,9 @@ class FakeReplicas:
                 return
             if len(copies) < len(spec.nodes) or any(copy.history for copy in copies):
                 raise HostError("replica-refused", f"the copies of {vm} are not all connected and new")
-            resource.begin_generation(spec.node)
             for copy in copies:
                 copy.disk = UP_TO_DATE
+            resource.begin_generation(spec.node)
 
     async def promote(self, vm: str, *, force: bool = False) -> None:
         """See ``Replicas``."""
@@ -79,13 +102,13 @@ class FakeReplicas:
             if any(peer.primary and not (peer.two_primaries and copy.two_primaries) for peer in peers):
                 raise HostError("replica-refused", f"another host writes to the disks of {vm}")
             if not any(each.disk == UP_TO_DATE for each in (copy, *peers)):
-                if not force or copy.disk == "missing":
+                if not force or copy.disk == MISSING:
                     raise HostError("replica-refused", f"this host has no up-to-date copy of the disks of {vm}")
                 copy.disk = UP_TO_DATE
                 resource.begin_generation(spec.node)
             elif not peers or len(peers) + 1 < len(spec.nodes):
                 resource.begin_generation(spec.node)
-            copy.primary = True
+            copy.primary, copy.flushed = True, None
 
     async def demote(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -145,7 +168,12 @@ class FakeReplicas:
             if copy is not None:
                 with self._state.edit("replica_data") as data:
                     kept = FakeCopy(
-                        disk=copy.disk, history=copy.history, content=copy.content, size_bytes=copy.size_bytes
+                        disk=copy.disk,
+                        history=copy.history,
+                        content=copy.content,
+                        size_bytes=copy.size_bytes,
+                        has_lost_cache=copy.has_lost_cache,
+                        is_marked=copy.is_marked,
                     )
                     data[spec.disks[0].backing] = msgspec.to_builtins(kept)
                 copy.up = False
@@ -169,7 +197,8 @@ class FakeReplicas:
     # For tests: what the guest does.
 
     def write(self, vm: str, content: str) -> None:
-        """Write to the disks. Raises OSError when this host is not primary, and BlockingIOError instead of waiting."""
+        """Write to the disks. Raises BlockingIOError instead of waiting, and OSError when this host is not primary or
+        reaches no up-to-date copy."""
         spec = self._require(vm)
         with _link(spec).edit() as resource:
             copy, peers = resource.copies[spec.node], resource.peers(spec.node)
@@ -177,18 +206,21 @@ class FakeReplicas:
                 raise OSError(f"{vm}: Read-only file system")
             if copy.suspended:
                 raise BlockingIOError(f"{vm}: writes are suspended")
-            for each in (copy, *peers):
-                each.content = content
-            if len(peers) + 1 < len(spec.nodes):
+            is_written = resource.write(spec.node, content)
+            if is_written and len(peers) + 1 < len(spec.nodes):
                 copy.unsent_bytes += len(content)
+        if not is_written:
+            raise OSError(errno.EIO, f"{vm}: Input/output error")
 
     def read(self, vm: str) -> str:
-        """Read the disks. Raises OSError when this host is not primary."""
+        """Read the disks. Raises OSError when this host is not primary or reaches no up-to-date copy."""
         spec = self._require(vm)
-        copy = _link(spec).read().copies[spec.node]
-        if not copy.primary:
+        resource = _link(spec).read()
+        if not resource.copies[spec.node].primary:
             raise OSError(f"{vm}: Wrong medium type")
-        return copy.content
+        if not (current := resource.current_copies(spec.node)):
+            raise OSError(errno.EIO, f"{vm}: Input/output error")
+        return current[0].content
 
     def _observe(self) -> tuple[ObservedReplica, ...]:
         records = self._state.section("replicas")
@@ -240,6 +272,7 @@ def _observe(spec: ReplicaSpec) -> ObservedReplica | None:
         peers=peers,
         fencing=copy.fencing,
         suspended=copy.suspended,
+        has_failed=copy.disk == MISSING and not copy.is_refused,
     )
 
 

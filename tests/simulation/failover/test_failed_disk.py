@@ -6,7 +6,7 @@ import contextlib
 
 import pytest
 
-from girginosvm.core.errors import Problem, SafetyCheckFailed
+from girginosvm.core.errors import Problem
 from girginosvm.features.ha.commands import PromoteReplica
 from girginosvm.features.ha.queries import ListProtections
 from girginosvm.features.vm.commands import DestroyVm
@@ -23,7 +23,6 @@ async def lose_own_disk(cluster, vm):
     assert cluster.acknowledged[vm] > before
 
 
-@pytest.mark.xfail(reason="the failed copy is retained, and the only current one is deleted", raises=AssertionError)
 def test_deletion_without_purge_keeps_the_copy_that_has_the_data():
     async def scenario(cluster):
         vm = await cluster.create_vm()
@@ -36,7 +35,6 @@ def test_deletion_without_purge_keeps_the_copy_that_has_the_data():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="the loss of a VM's own disk is no event", raises=AssertionError)
 def test_loss_of_own_disk_is_an_event():
     async def scenario(cluster):
         vm = await cluster.create_vm()
@@ -58,7 +56,6 @@ def test_vm_without_own_disk_is_not_shown_as_protected():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="a node without a disk reports that it has written alone", raises=SafetyCheckFailed)
 def test_only_copy_is_promoted_without_force_after_link_and_host_have_failed():
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -67,21 +67,3 @@ def test_stopped_vm_of_lost_host_stays_off_when_it_is_taken_over():
         assert not cluster.second.domain(vm)
 
     simulate(scenario)
-
-
-@pytest.mark.xfail(reason="a copy counts as up to date although its host has lost its cache", raises=AssertionError)
-def test_failover_waits_for_a_promotion_after_both_hosts_have_lost_power():
-    """DRBD acknowledges a flush before the standby node has completed it, so that copy may lack a flushed write."""
-
-    async def scenario(cluster):
-        vm = await cluster.create_vm()
-        for node in cluster.nodes:
-            node.lose_power()
-        await cluster.run_for(1)
-        cluster.second.start()
-        await cluster.run_for(60)
-        assert cluster.answering(vm) == []
-        cluster.run(PromoteReplica(vm=vm, force=True))
-        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
-
-    simulate(scenario)

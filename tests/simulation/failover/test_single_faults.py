@@ -76,7 +76,7 @@ def test_vm_waits_during_outage_of_whole_network_and_continues():
     simulate(scenario)
 
 
-def test_failover_waits_for_quorum_after_loss_of_all_hosts():
+def test_failover_waits_for_quorum_and_a_user_after_loss_of_all_hosts():
     async def scenario(cluster):
         vm = await cluster.create_vm()
         for fault in ("witness-power", "first-power", "second-power"):
@@ -86,6 +86,9 @@ def test_failover_waits_for_quorum_after_loss_of_all_hosts():
         await cluster.run_for(40)
         assert cluster.answering(vm) == []
         cluster.witness_is_on = True
+        await cluster.run_for(20)
+        assert (cluster.answering(vm), cluster.reasons(vm)[-1]) == ([], "outdated")
+        cluster.run(PromoteReplica(vm=vm))
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 10)
         isolate(cluster.first)
         cluster.first.start()  # its database still has the VM there

@@ -24,6 +24,7 @@ _EVENTS_OF_NODES = {
     *("image.ready", "image.copied", "image.problem", "vm.brought"),
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
+    *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained"),
     *("vm.failed-over", "vm.failover-held", "vm.migration-asked"),
 }
 _EVENTS_OF_SCHEDULES = {

@@ -7,6 +7,7 @@ SENT_BY_NODES = {
     *("ReportVm", "ReportForeign", "ReportDiskSizes", "ReportTask", "RunSchedule"),
     *("ReportFirewalls", "ReportAnnouncement"),
     *("ReportTargetReady", "CompleteMigration", "EndMigration", "ReportLeftover", "MoveVmAway", "BringVmBack"),
+    "ReportKeptCopy",
     *("ReportReplica", "ReportReplicaRemoved", "ReportProtected", "ReportUnprotected", "DecideFailover"),
 }
 

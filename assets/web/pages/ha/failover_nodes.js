@@ -5,10 +5,10 @@ import { compare } from "../../components/lists/table.js";
 import { nodeState, stateMark } from "../../components/status.js";
 import {
   expectedSeconds,
-  isProtected,
   isProtectionStale,
   isUnprotected,
   protectionText,
+  wouldRestart,
 } from "../../failover_state.js";
 import { duration, number, t } from "../../i18n.js";
 import { replicasOf } from "../../replica_state.js";
@@ -42,11 +42,12 @@ function outcomeLine(kind, text, vms, listAddress) {
 
 function nodeSection(node, replicated = [], unreplicated = []) {
   const address = replicasOf(node.name);
-  const restarts = [...Map.groupBy(replicated.filter(isProtected), (vm) => vm.standby)].map(([standby, vms]) => {
+  const restarts = [...Map.groupBy(replicated.filter(wouldRestart), (vm) => vm.standby)].map(([standby, vms]) => {
     const time = duration(Math.max(...vms.map(expectedSeconds)));
     return outcomeLine("ok", t("protection.restarts", { standby, time }), vms, address);
   });
-  const byReasons = Map.groupBy(replicated.filter(isUnprotected), (vm) => protectionText(vm));
+  const staysOff = replicated.filter((vm) => isUnprotected(vm) && !wouldRestart(vm));
+  const byReasons = Map.groupBy(staysOff, (vm) => protectionText(vm));
   const prevented = [...byReasons].map(([text, vms]) => outcomeLine("attn", text, vms, address));
   const lines = [...restarts, ...prevented];
   if (unreplicated.length) lines.push(outcomeLine("stop", t("failover.no-copy"), unreplicated, to("nodes", node.name)));

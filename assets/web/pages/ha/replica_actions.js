@@ -3,7 +3,7 @@ import { h, shape } from "../../components/dom.js";
 import { confirm } from "../../components/forms/dialog.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
-import { isProtected } from "../../failover_state.js";
+import { wouldRestart } from "../../failover_state.js";
 import { send } from "../../http.js";
 import { bytes, t } from "../../i18n.js";
 import { otherCopy, takeoverNode, vmCopy } from "../../replica_state.js";
@@ -67,9 +67,25 @@ export function takeOver(vm, row) {
         h("p", {}, h("b", {}, t("takeover.off", values)), ` ${t("takeover.twice")}`),
       ),
       h("p", { class: "also" }, t("takeover.say", values)),
-      isProtected(vm) && h("p", { class: "also note" }, t("takeover.automatic", values)),
+      wouldRestart(vm) && h("p", { class: "also note" }, t("takeover.automatic", values)),
     ],
     action: () => sendAction(vm, "replicas/promote", {}, "said.takeover"),
+  });
+}
+
+/** Use the copies again that DRBD has detached after an error. */
+export function attachCopies(vm) {
+  const request = { method: "POST", path: "/v1/replicas/reconnect", body: { vm: vm.id } };
+  confirm({
+    title: t("attach-copy.title", { name: vm.name }),
+    button: t("attach-copy.do"),
+    equivalent: { line: `girginosvm drbd recover ${vm.name}`, ...request },
+    body: [h("p", {}, t("attach-copy.say"))],
+    async action() {
+      await send(request.method, request.path, request.body);
+      reloadSoon("replicas", 0);
+      toast(t("said.attach-copy", { name: vm.name }), "work");
+    },
   });
 }
 

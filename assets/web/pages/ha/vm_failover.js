@@ -3,7 +3,7 @@ import { fact } from "../../components/detail_panel.js";
 import { h, shape } from "../../components/dom.js";
 import { statusKind, statusText } from "../../components/status.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { isUnprotected, protectionOf, protectionState, protectionText } from "../../failover_state.js";
+import { isUnprotected, protectionOf, protectionState, protectionText, warningOf } from "../../failover_state.js";
 import { number, t, timeOfDay } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
@@ -34,6 +34,7 @@ export function failoverSection(vm) {
   if (!protection) return null;
   const { standby, priority, failovers, held_until: heldUntil } = protection;
   const [state, buttons] = [protectionState(vm), actionButtons(vm, protection)];
+  const cause = warningOf(vm, "ha.degraded") ? ` ${t("protection.degraded", { node: protection.node, standby })}` : "";
   const decisions = lastDecisions(vm).map((decision) => decisionLine(decision, { showsVm: false }));
   return h(
     "section",
@@ -43,13 +44,13 @@ export function failoverSection(vm) {
       "div",
       { class: `status-note ${isUnprotected(vm) ? "attn" : ""}` },
       shape(statusKind(state)),
-      h("p", {}, h("b", {}, `${statusText(state)}.`), ` ${protectionText(vm)}`),
+      h("p", {}, h("b", {}, `${statusText(state)}.`), `${cause} ${protectionText(vm)}`),
     ),
     h(
       "dl",
       { class: "facts" },
       fact(t("col.standby"), standby && h("a", { class: "link", href: to("nodes", standby) }, standby)),
-      fact(t("failover.migration"), protection.warnings?.length > 0 && t("failover.no-migration", { standby })),
+      fact(t("failover.migration"), warningOf(vm, "ha.no-migration") && t("failover.no-migration", { standby })),
       fact(t("col.priority"), number(priority)),
       fact(t("failover.count"), failovers > 0 && t("failover.last-hour", { n: number(failovers) })),
       fact(t("failover.held-until"), heldUntil && timeOfDay(Date.parse(heldUntil))),

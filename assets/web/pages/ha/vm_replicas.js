@@ -4,11 +4,13 @@ import { operationProgress, progressBar } from "../../components/progress.js";
 import { statusKind, statusText } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { isProtected } from "../../failover_state.js";
+import { wouldRestart } from "../../failover_state.js";
 import { bytes, t } from "../../i18n.js";
 import {
   copyOperation,
+  dependsOnOther,
   isCopyStale,
+  isDetached,
   replicaState,
   replicaText,
   syncedPercent,
@@ -17,7 +19,7 @@ import {
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { migrationOf } from "../vm/vm_actions.js";
-import { chooseCopy, endReplication, replicate, takeOver } from "./replica_actions.js";
+import { attachCopies, chooseCopy, endReplication, replicate, takeOver } from "./replica_actions.js";
 
 // While copies differ, the other one may have data that is still needed. In the other states, no disk can be copied now.
 const NOT_REMOVABLE = ["differing", "host-failed", "preparing", "removing", "unknown"];
@@ -39,12 +41,12 @@ export function replicaFingerprint(id) {
 function copyText(copy) {
   // DRBD calls both up to date when they were written separately.
   if (copy.connection === "off") return t("discard.differs", { size: bytes(copy.changed_bytes) });
-  const state = t(`copy.${copy.disk}`);
+  const state = t(isDetached(copy) ? "copy.detached" : `copy.${copy.disk}`);
   return isCopyStale(copy) ? t("copy.was", { state }) : state;
 }
 
 function copyLine(copy) {
-  const role = copy.role !== "removing" && t(`copy.${copy.role}`);
+  const role = copy.role !== "removing" && t(isDetached(copy) && copy.role === "primary" ? "copy.own" : `copy.${copy.role}`);
   return h(
     "li",
     {},
@@ -59,14 +61,17 @@ function actionButtons(vm, row) {
     writeButton(h("button", { type: "button", class: `btn compact ${style}`, onclick }, text), permission);
   const state = row && replicaState(row);
   const target = row && takeoverNode(row);
-  const takeoverStyle = isProtected(vm) ? "" : "primary";
+  const takeoverStyle = wouldRestart(vm) ? "" : "primary";
   const hasOtherNode = rowsOf("nodes").size > 1;
+  const isRemovable = row && !NOT_REMOVABLE.includes(state) && !dependsOnOther(row);
+  const canAttach = state === "failed" && row.copies.some(isDetached);
   if (vm.ours === false || migrationOf(vm)) return [];
   return [
     target && button(t("takeover", { node: target }), "ha.promote", () => takeOver(vm, row), takeoverStyle),
     state === "differing" && button(t("discard"), "ha.recover", () => chooseCopy(vm, row), "primary"),
+    canAttach && button(t("attach-copy"), "ha.recover", () => attachCopies(vm), "primary"),
     (!row || state === "single-copy") && hasOtherNode && button(t("replicate"), "ha.prepare", () => replicate(vm)),
-    row && !NOT_REMOVABLE.includes(state) && button(t("unreplicate"), "ha.prepare", () => endReplication(vm, row)),
+    isRemovable && button(t("unreplicate"), "ha.prepare", () => endReplication(vm, row)),
   ].filter(Boolean);
 }
 
@@ -101,6 +106,6 @@ export function replicaSection(vm) {
 export function takeoverLink(vm) {
   const row = rowsOf("replicas").get(vm.id);
   const node = row && takeoverNode(row);
-  if (node && isProtected(vm)) return ` ${t("takeover.automatic", { node })}`;
+  if (node && wouldRestart(vm)) return ` ${t("takeover.automatic", { node })}`;
   return node && [" ", h("a", { class: "link", href: to("machines", vm.id, "disks") }, t("takeover.link", { node }))];
 }

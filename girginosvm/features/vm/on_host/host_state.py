@@ -4,20 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import Final
 
 import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
-from girginosvm.core.host.pool_paths import pool_kind
-from girginosvm.core.parsing.units import MIB
+from girginosvm.core.host.pool_space import is_full
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.hypervisor.drivers import Host
-
-# With less free space a guest that a full disk has paused would be paused again at once.
-_MIN_FREE_BYTES: Final = 64 * MIB
 
 
 class HostState(msgspec.Struct, frozen=True):
@@ -67,18 +62,10 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
 
 
 async def _full_pools(host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain]) -> frozenset[str]:
-    """Return the pools that are still full, among those of the guests that a disk error has paused.
-
-    Thick LVM pools are left out, because their volumes have all their space from the beginning.
-    """
+    """Return the pools that are still full, among those of the guests that a disk error has paused."""
     paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == "ioerror"]
-    full = set()
-    for pool in sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused))):
-        facts = await host.volumes.facts(pool)
-        is_full = facts.free_bytes < min(_MIN_FREE_BYTES, facts.capacity_bytes // 20)
-        if is_full and pool_kind(pool) != "lvm":
-            full.add(pool)
-    return frozenset(full)
+    pools = sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused)))
+    return frozenset([pool for pool in pools if is_full(await host.volumes.facts(pool))])
 
 
 def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:

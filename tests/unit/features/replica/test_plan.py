@@ -57,7 +57,7 @@ IN_SYNC = ObservedPeer(node="n2", connection="connected", disk="up-to-date")
 
 def steps(peer: ObservedPeer = IN_SYNC, *, primary: bool = False, disk: str = "up-to-date", **desired: Any) -> Any:
     """The steps of a resource that is up and has the present specification."""
-    observed = ObservedReplica(vm="v", primary=primary, disk=disk, peers=(peer,))
+    observed = ObservedReplica(vm="v", primary=primary, disk=disk, peers=(peer,), has_failed=disk == "missing")
     state = LocalState(applied=SPEC, two_primaries=desired.pop("allowed", False), attempt=0, applied_attempt=0)
     return plan(msgspec.structs.replace(DESIRED, **desired), observed, ObservedLease(), state, NOW_MS)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -55,6 +56,12 @@ async def test_module_must_fit_kernel(
 async def test_next_boot_is_checked_with_its_kernel(answer: Callable[[dict[str, str]], None]) -> None:
     answer({"--default-kernel": f"/boot/vmlinuz-{KERNEL}\n"})
     assert KERNEL in await kernel_module.find_next_boot_problem()
+
+
+def test_rpm_loads_the_module_with_the_options_of_the_driver() -> None:
+    lines = (Path(__file__).parents[4] / "packaging/rpm/girginosvm.modprobe").read_text(encoding="utf-8").splitlines()
+    assert lines[-1].split() == ["options", "drbd", *kernel_module.MODULE_OPTIONS]
+    assert "max_parallel_resyncs=2" in kernel_module.MODULE_OPTIONS
 
 
 async def test_rejected_module_names_secure_boot(

@@ -1,0 +1,55 @@
+"""Why DRBD has detached a copy. It reports a full pool like any other error of a disk, so the pool is looked at."""
+
+from __future__ import annotations
+
+import enum
+from typing import Final
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
+
+_FULL: Final = "disk-full"
+_ERROR: Final = "replica-detached"
+PROBLEM_CODES: Final = (_FULL, _ERROR)
+
+
+class Failure(enum.Enum):
+    """What is known about a detached copy."""
+
+    FULL = enum.auto()
+    WAS_FULL = enum.auto()  # there is space again, so the copy is attached without a user
+    ERROR = enum.auto()
+
+
+def reported_failure(problem_code: str) -> Failure | None:
+    """Return the failure that an earlier process has reported with this code, or None."""
+    return {_FULL: Failure.FULL, _ERROR: Failure.ERROR}.get(problem_code)
+
+
+def next_failure(before: Failure | None, *, is_full: bool) -> Failure:
+    """Return what is known about a copy that is detached now. Only the first look at its pools decides on the cause."""
+    if before is Failure.ERROR or (before is None and not is_full):
+        return Failure.ERROR
+    return Failure.FULL if is_full else Failure.WAS_FULL
+
+
+def describe_doubt(vm_name: str) -> HostError:
+    """Return why a VM does not start from a copy that was attached again, but not compared with the other one."""
+    detail = phrase(
+        "the copy has had an error and may lack writes, so the VM waits for the other one; "
+        "if that is lost for good: girginosvm drbd recover {vm} --force",
+        vm=vm_name,
+    )
+    return HostError("replica-detached", detail)
+
+
+def describe_failure(failure: Failure, vm_name: str) -> HostError:
+    """Return the problem that a node reports about its detached copy."""
+    if failure is Failure.ERROR:
+        detail = phrase(
+            "the copy was detached after an error of its disk; repair that, then run: girginosvm drbd recover {vm}",
+            vm=vm_name,
+        )
+        return HostError("replica-detached", detail)
+    detail = phrase("the copy was detached because its storage pool is full; it returns when there is free space")
+    return HostError("disk-full", detail)

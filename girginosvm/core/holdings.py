@@ -114,6 +114,8 @@ class Holding(msgspec.Struct, frozen=True):
     clone: Copy | NoCopy | None = None
     join: Copy | NoCopy | Block | None = None
     move: Follow | Delete | Call | Keep | None = None
+    # Ends the work that the rows stand for, when the VM is powered off or deleted by force.
+    power_off: Call | None = None
     # Columns that are encrypted with the cluster key. A join encrypts them again, with that of the other cluster.
     sealed: tuple[str, ...] = ()
 

@@ -65,6 +65,13 @@ def follow_vm(tx: Tx, vm: str) -> None:
             _apply(tx, holding.table, holding.move, "vm", vm)
 
 
+def interrupt_work(tx: Tx, vm: str) -> None:
+    """End the work of other features that would keep a VM from being powered off. It may change the VM's row."""
+    for holding in tx.holdings:
+        if holding.power_off is not None and applies(tx, holding.table, holding.power_off.level):
+            holding.power_off.function(tx, vm)
+
+
 def applies(db: Reader | Tx, table: str, level: int) -> bool:
     """Whether the cluster has reached the level of a rule, and the one that creates its table."""
     return db.level >= level and db.has_table(table)

@@ -112,6 +112,7 @@ MESSAGE_SOURCES = (
     "features/processor/overview.py",
     "features/migration/start.py",
     "features/migration/reports.py",
+    "features/migration/target.py",
     "core/feature_levels.py",
     "features/vm/service.py",
     "features/vm/on_host/plan.py",

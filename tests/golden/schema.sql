@@ -474,6 +474,9 @@ CREATE TRIGGER migration_booked AFTER INSERT ON vm_migration BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.target, new.disk_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
 END;
+CREATE TRIGGER migration_disks_ended AFTER DELETE ON vm_migration BEGIN
+  DELETE FROM vm_migration_disk WHERE vm = old.vm;
+END;
 CREATE TRIGGER migration_released AFTER DELETE ON vm_migration BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu
     WHERE node = old.target;
@@ -488,6 +491,17 @@ CREATE TABLE vm_migration (
   state TEXT NOT NULL CHECK (state IN ('preparing', 'copying')), pool TEXT NOT NULL, port INTEGER NOT NULL,
   root TEXT NOT NULL, detect_zeroes INTEGER NOT NULL, bandwidth_mib_s INTEGER NOT NULL, cancelled INTEGER NOT NULL,
   memory_bytes INTEGER NOT NULL, vcpu INTEGER NOT NULL, disk_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER migration_disk_booked AFTER INSERT ON vm_migration_disk BEGIN
+  INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER migration_disk_released AFTER DELETE ON vm_migration_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TABLE vm_migration_disk (
+  vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
+  PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_nic (
   vm TEXT NOT NULL, n INTEGER NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, address TEXT NOT NULL,

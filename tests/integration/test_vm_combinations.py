@@ -51,7 +51,7 @@ KINDS = {
     "linked-clone": Kind(),
     "full-clone": Kind({"full_copy": True}),
     "stopped": Kind({"start": False}, refused="migrate to-lvm"),
-    "guest-shut-down": Kind(refused="migrate to-lvm move-pool replicate"),
+    "guest-shut-down": Kind(refused="migrate to-lvm"),
     "two-pools": Kind(request=("disks", {"size_gb": 1, "pool": "third"}), refused="snapshot"),
     "thick": Kind({"pool": "thick"}, refused="snapshot clone resize"),
     "thin": Kind({"pool": "thin"}, refused="snapshot clone resize"),

@@ -25,7 +25,13 @@ from girginosvm.features.event.commands import PruneHistory, SetRetention
 from girginosvm.features.image.commands import PullImage, RecordImage, RemoveImage, ReportImage
 from girginosvm.features.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
-from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.migration.reports import (
+    CompleteMigration,
+    EndMigration,
+    ReportLeftover,
+    ReportMigrationStep,
+    ReportTargetReady,
+)
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork, ReportNetwork
 from girginosvm.features.node.commands import (
     BeginMaintenance,
@@ -292,6 +298,7 @@ def record_migrations(log: LogRecorder) -> None:
     log.run(ReportLeftover(vm=vm, node="n2", generation=1), node="n2")
     log.run(_report_pool(log, "thin", node="n2"), node="n2")
     log.run(MigrateVm(vm=vm, target="n2", pool=log.id("pool", "thin")))
+    log.run(ReportMigrationStep(vm=vm, node="n2", generation=2, step=message("step.bridge", bridge="br0")), node="n2")
     log.run(ReportTargetReady(vm=vm, node="n2", generation=2, port=49152), node="n2")
     log.expect_refusal("not-your-row", CompleteMigration(vm=vm, node=NODE, generation=2), node="n2")
     log.run(CompleteMigration(vm=vm, node=NODE, generation=2))

@@ -244,6 +244,7 @@ export default {
   "says.step.unreadable": "sanal makinenin durumu libvirt'ten okunamıyor: {why}",
   "says.step.node-away": "bekleniyor: {node} düğümüne erişilemiyor",
   "says.step.target-prepares": "{node} düğümü diskleri ve ağı hazırlıyor",
+  "says.step.migration-queued": "bekleniyor: {node} düğümüne başka sanal makineler taşınıyor",
   "says.step.copying": "diskler ve bellek {node} düğümüne kopyalanıyor",
   "says.step.arrived": "sanal makine {node} düğümünde çalışmayı sürdürüyor",
   "says.step.copying-disks": "diskler kopyalanıyor",

@@ -33,6 +33,7 @@ MESSAGES: Final = {
     "step.image-fails": "cannot copy image {image}: {why}; retrying",
     "step.again": "{why}; retrying",
     "step.target-prepares": "node {node} is preparing disks and network",
+    "step.migration-queued": "waiting: node {node} is receiving other VMs",
     "step.copying": "copying disks and memory to {node}",
     "step.arrived": "the VM continues on {node}",
     "step.copying-disks": "copying the disks",

@@ -105,7 +105,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         creation.insert_copies(tx, self.vm, row.node, second)
         names = replicas.replica_names(tx, self.vm)
         tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row.name, nodes=names))
-        return start_disk_copy(tx, row, kind="vm.replicate", pool=disks[0].pool)
+        return start_disk_copy(tx, row, kind="vm.replicate")
 
     def _choose_standby(self, tx: Tx, row: Vm) -> str:
         """Choose the node for the second copy, and book the VM's dedicated cores there.
@@ -163,8 +163,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
         require_not_migrating(tx, row)
         if not replicas.uses_replicas(tx, self.vm):
             raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
-        pool = tx.all("SELECT pool FROM vm_disk WHERE vm = ? ORDER BY n", (self.vm,))[0]["pool"]
-        return start_disk_copy(tx, row, kind="vm.unreplicate", pool=pool)
+        return start_disk_copy(tx, row, kind="vm.unreplicate")
 
 
 @action(

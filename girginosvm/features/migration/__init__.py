@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.migration import commands, evacuation, evacuation_status, holdings, reports
+from girginosvm.features.migration import commands, evacuation, evacuation_status, holdings, reports, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -23,10 +23,12 @@ MANIFEST: Final = Feature(
         evacuation.MoveVmAway,
         evacuation.BringVmBack,
         reports.ReportTargetReady,
+        reports.ReportMigrationStep,
         reports.CompleteMigration,
         reports.EndMigration,
         reports.ReportLeftover,
     ),
+    schema=schema.CHANGES,
     holdings=holdings.HOLDINGS,
     reconcilers=_reconcilers,
     event_messages={

@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.system.child_process import own_command
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.hypervisor.migration.channel import ChannelSettings
@@ -43,6 +44,13 @@ class ChannelProcess:
             host=host,
             port=port,
         )
+        try:
+            return await cls._start(settings)
+        except OSError as error:  # also a timeout
+            raise _failure(str(error) or phrase("its process does not answer")) from error
+
+    @classmethod
+    async def _start(cls, settings: ChannelSettings) -> ChannelProcess:
         pipe = asyncio.subprocess.PIPE
         process = await asyncio.create_subprocess_exec(
             *own_command("__migration-channel"), stdin=pipe, stdout=pipe, stderr=pipe
@@ -57,22 +65,19 @@ class ChannelProcess:
                 line = await process.stdout.readline()
                 if not line:
                     detail = (await process.stderr.read()).decode(errors="replace").strip().rpartition("\n")[2]
-                    raise HostError(
-                        "channel-failed", phrase("cannot open the connection for a migration: {detail}", detail=detail)
-                    )
+                    raise _failure(detail)
         except BaseException:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
             raise
         return cls(process, int(line))
 
-    @property
-    def is_running(self) -> bool:
-        """Whether the process is still running, and so can carry data."""
-        return self._process.returncode is None
-
     async def stop(self) -> None:
         """Kill the process, which closes all its connections."""
         with contextlib.suppress(ProcessLookupError):
             self._process.kill()
         await self._process.wait()
+
+
+def _failure(detail: Message | str) -> HostError:
+    return HostError("channel-failed", phrase("cannot open the connection for a migration: {detail}", detail=detail))

@@ -27,9 +27,9 @@ from girginosvm.state.tx import Tx
 )
 class MigrateVm(Command, frozen=True, kw_only=True):
     """The VM keeps running, with its disks, snapshots, addresses and connections. It pauses for a moment at the end,
-    and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be stopped
-    or rebooted; `vm migrate-cancel` ends the migration. With `--to-pool` alone, only its disks move, on the same node;
-    the VM may be off then."""
+    and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut
+    down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--to-pool` alone,
+    only its disks move, on the same node; the VM may be off then."""
 
     vm: VmRef
     target: Annotated[
@@ -38,7 +38,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     pool: Annotated[
         str,
         field(
-            "Storage pool for the disks; empty: the same as now.",
+            "Storage pool for all disks; empty: each keeps its pool.",
             resource="pool",
             max_length=63,
             flag="to-pool",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 
 from girginosvm.core.host.pool_paths import default_format, disk_path
@@ -31,7 +33,8 @@ class NewDisk(msgspec.Struct, frozen=True):
     path: str
     format: str
     size_bytes: int
-    pool: str  # path of its storage pool
+    pool: str  # ID of its storage pool
+    pool_path: str
     is_replicated: bool = False
 
 
@@ -44,6 +47,11 @@ def target_path(pool_path: str, vm: str, number: int, generation: int, disk_form
     return disk_path(pool_path, f"{vm}-{number}-{generation}", disk_format)
 
 
+def is_target_path(path: str, vm: str, generation: int) -> bool:
+    """Whether ``target_path`` has made this path for a disk of a VM in this generation."""
+    return re.search(rf"/{re.escape(vm)}-\d+-{generation}(\.\w+)?$", path) is not None
+
+
 def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[NewDisk, ...]:
     """Return the disks that a VM has after its migration, in order of number. ``generation`` is the present one.
 
@@ -53,12 +61,13 @@ def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[N
     vm = migration.vm
     changes_node = migration.source != migration.target
     devices = replicas.device_paths(db, vm) if changes_node == replicas.uses_replicas(db, vm) else {}
-    pool = storage.get_pool(db, migration.pool).path
-    disk_format = "raw" if devices else default_format(pool)
+    pools = db.mapping("SELECT n, pool FROM vm_migration_disk WHERE vm = ? ORDER BY n", (vm,))
     disks = []
     for disk in disks_of(db, vm):
-        path = devices.get(disk.n) or target_path(pool, vm, disk.n, generation + 1, disk_format)
-        disks.append(NewDisk(disk.n, disk.path, path, disk_format, disk.size_bytes, pool, bool(devices)))
+        pool = storage.get_pool(db, pools.get(disk.n, migration.pool))
+        disk_format = "raw" if devices else default_format(pool.path)
+        path = devices.get(disk.n) or target_path(pool.path, vm, disk.n, generation + 1, disk_format)
+        disks.append(NewDisk(disk.n, disk.path, path, disk_format, disk.size_bytes, pool.id, pool.path, bool(devices)))
     return tuple(disks)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from itertools import islice
 from typing import Annotated, Final
 
@@ -88,20 +89,29 @@ class BringVmBack(Command, frozen=True, kw_only=True):
         return start_migration(tx, self.vm, target=self.node)
 
 
-def next_moves(reader: Reader, node: str) -> tuple[MoveVmAway | BringVmBack, ...]:
-    """Return the commands for the migrations that a node has to start now: away from it, or back to it."""
+def next_moves(
+    reader: Reader, node: str, *, requested: Collection[str] = (), refused: Collection[str] = ()
+) -> tuple[MoveVmAway | BringVmBack, ...]:
+    """Return the commands for the migrations that a node has to start now: away from it, or back to it.
+
+    The commands for the VMs in ``requested`` are on their way. Those in ``refused`` are passed over for now.
+    """
     running = reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,))
-    free = max(0, MAX_PARALLEL - int(running))
+    free = max(0, MAX_PARALLEL - int(running) - len(requested))
+    rows = [row for row in vms_to_move(reader, node) if row.id not in requested and row.id not in refused]
     if is_evacuated(reader, node):
-        rows = _first_to_move(reader, reader.load(Vm, _MOVABLE.format(condition="vm.node = ?"), (node,)), free)
-        return tuple(MoveVmAway(vm=row.id, node=node) for row in rows)
+        return tuple(MoveVmAway(vm=row.id, node=node) for row in _first_to_move(reader, rows, free))
+    return tuple(BringVmBack(vm=row.id, node=node) for row in _first_to_move(reader, rows, free, target=node))
+
+
+def vms_to_move(reader: Reader, node: str) -> list[Vm]:
+    """Return the running VMs that have to leave a node or to return to it, the smallest first."""
+    if is_evacuated(reader, node):
+        return reader.load(Vm, _MOVABLE.format(condition="vm.node = ?"), (node,))
     if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
-        return ()
+        return []
     condition = "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?"
-    rows = _first_to_move(
-        reader, reader.load(Vm, _MOVABLE.format(condition=condition), (node, node)), free, target=node
-    )
-    return tuple(BringVmBack(vm=row.id, node=node) for row in rows)
+    return reader.load(Vm, _MOVABLE.format(condition=condition), (node, node))
 
 
 def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Final
 
 from girginosvm.features.context import NodeContext
-from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway, next_moves
+from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway, next_moves, vms_to_move
 from girginosvm.features.work_queue import WorkQueue
+
+# A refusal changes no table, so it is noticed in a round after this time.
+_NEXT_VM_S: Final = 0.5
 
 
 class EvacuationReconciler:
@@ -20,14 +24,18 @@ class EvacuationReconciler:
         self._context = context
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Run one round. A VM that no node can take is tried again after the queue's pause."""
-        moves = await self._context.read(partial(next_moves, node=self._context.node))
-        for subject in queue.unreported_errors.keys() - {command.vm for command in moves}:
-            del queue.unreported_errors[subject]  # the VM no longer has to move
+        """Run one round. A VM whose migration is refused leaves its place to the next one, and is tried again after
+        the queue's pause."""
+        node, active = self._context.node, queue.active()
+        refused = {vm for vm in active if queue.is_backing_off(vm)}
+        moves = await self._context.read(partial(next_moves, node=node, requested=active - refused, refused=refused))
+        if queue.unreported_errors:
+            waiting = await self._context.read(partial(vms_to_move, node=node))
+            for subject in queue.unreported_errors.keys() - {row.id for row in waiting}:
+                del queue.unreported_errors[subject]  # the VM no longer has to move
         for command in moves:
-            if command.vm not in queue.active():
-                queue.submit(command.vm, partial(self._propose, command))
-        return None
+            queue.submit(command.vm, partial(self._propose, command))
+        return _NEXT_VM_S if moves or active - refused else None
 
     async def _propose(self, command: MoveVmAway | BringVmBack) -> None:
         await self._context.propose(command)

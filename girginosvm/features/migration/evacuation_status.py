@@ -8,14 +8,14 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Query, action
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Problem
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated
-from girginosvm.features.migration.start import address_conflict, placement_request, standby_of
+from girginosvm.features.migration.start import address_conflict, placement_request, space_needed, standby_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import explain, main_reason, summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
-from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.space import with_space
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.responses import PlacementReason
@@ -199,21 +199,18 @@ class _Planner:
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
         self._memory: Counter[str] = Counter()
-        self._disks: Counter[tuple[str, str]] = Counter()
+        self._disks: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by node and pool
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
     def place(self, row: Vm, *, target: str = "") -> _Reason | None:
         """Reserve a node for a running VM. Returns why the VM cannot move, or None if it can."""
+        target = target or standby_of(self._reader, row)
         try:
-            request = placement_request(self._reader, row, target=target or standby_of(self._reader, row))
-        except Conflict as conflict:
-            return _Reason(code=conflict.code, detail=conflict.detail)
-        pools = {
-            node: msgspec.structs.replace(
-                space, available_bytes=space.available_bytes - self._disks[node, request.pool]
-            )
-            for node, space in storage.pool_capacity(self._reader, request.pool).nodes.items()
-        }
+            request = placement_request(self._reader, row, target=target)
+            needs = space_needed(self._reader, row, target=target)
+            request, pools = with_space(self._reader, request, needs, self._disks)
+        except Problem as problem:
+            return _Reason(code=problem.code, detail=problem.detail)
         result = nodes.preview_placement(self._reader, request, pools, self._members(row), self._memory)
         if not result.node:
             return _no_node(tuple(found for found in result.candidates if found.code != "elsewhere"))
@@ -222,7 +219,7 @@ class _Planner:
         if failure := _recent_failure(self._reader, row.id):
             return failure
         self._memory[result.node] += request.memory_bytes
-        self._disks[result.node, request.pool] += request.disk_bytes
+        self._disks[result.node] += needs
         if row.anti_affinity:
             self._group_members[row.project, row.anti_affinity, result.node] += (row.name,)
         return None

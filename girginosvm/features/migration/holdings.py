@@ -5,6 +5,7 @@ from typing import Final
 from girginosvm.core.holdings import LEFT_OUT, Block, Call, Copy, Delete, Holding, Keep
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.node_removal import end_migrations_of
+from girginosvm.features.migration.reports import cancel_for_power_off
 from girginosvm.features.vm.holdings import WAIT_HINT
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.sqlite import Row
@@ -34,5 +35,14 @@ HOLDINGS: Final = (
             wait=Block(phrase("the disks of these VMs are moving"), hint=WAIT_HINT),
         ),
         move=Keep(),
+        power_off=Call(cancel_for_power_off, level=3),
+    ),
+    # These rows go with that of their migration.
+    Holding(
+        "vm_migration_disk",
+        vm=Keep(),
+        node=Keep(),
+        pool=Keep(),
+        join=Copy(where="vm IN (SELECT vm FROM vm_migration WHERE source = target)"),
     ),
 )

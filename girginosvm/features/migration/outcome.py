@@ -1,4 +1,4 @@
-"""Writes the end of a migration to the log."""
+"""Finds out whether a migration has to end, and writes its end to the log."""
 
 from __future__ import annotations
 
@@ -8,10 +8,44 @@ from typing import Final
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
+from girginosvm.features.membership.service import membership_of
 from girginosvm.features.migration.records import Migration
-from girginosvm.features.migration.reports import CompleteMigration, EndMigration
+from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
+from girginosvm.features.node import service as nodes
+from girginosvm.features.node.placement import REPORT_TIMEOUT_MS
+from girginosvm.features.vm.on_host.load_desired import desired_generation
+from girginosvm.state.reader import Reader
 
 _RETRY_S: Final = 0.5
+CANCELLED: Final = HostError("migration-cancelled", phrase("the migration was cancelled"))
+TARGET_REMOVED: Final = HostError("node-removed", phrase("the target was removed from the cluster"))
+
+
+def is_over(reader: Reader, row: Migration) -> bool:
+    """Whether the log has ended a migration. A forced stop, a failover and the removal of a node do that, too."""
+    return desired_generation(reader, row.vm, row.source) != row.generation
+
+
+def reason_to_end(reader: Reader, row: Migration) -> Problem | None:
+    """Return why the source must not go on with a migration, as far as the log says it, or None.
+
+    While data is copied, the connection itself shows whether the target answers.
+    """
+    if is_over(reader, row) or reader.value("SELECT cancelled FROM vm_migration WHERE vm = ?", (row.vm,)):
+        return CANCELLED
+    if has_lost_target(reader, row):
+        return TARGET_REMOVED
+    if row.state == "preparing":
+        reported_ms = reader.value("SELECT reported_at_ms FROM node WHERE id = ?", (row.target,)) or 0
+        is_silent = reader.log_time_ms - max(reported_ms, row.at_ms) > REPORT_TIMEOUT_MS
+        if is_silent or row.target in nodes.unreachable_nodes(reader):
+            return Unavailable("node-unreachable", phrase("the target became unreachable"))
+    return None
+
+
+def has_lost_target(reader: Reader, row: Migration) -> bool:
+    """Whether the target was removed. Below feature level 3, the log does not end the migration then."""
+    return membership_of(reader, row.target) == "gone"
 
 
 def host_shuts_down(context: NodeContext) -> HostError:
@@ -21,7 +55,9 @@ def host_shuts_down(context: NodeContext) -> HostError:
     )
 
 
-async def propose_until_known(context: NodeContext, command: CompleteMigration | EndMigration) -> None:
+async def propose_until_known(
+    context: NodeContext, command: ReportTargetReady | CompleteMigration | EndMigration
+) -> None:
     """Propose a command again and again until the log has it.
 
     This avoids the growing pause of the work queue: until the log has the entry, the VM is paused or takes no requests.

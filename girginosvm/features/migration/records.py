@@ -11,17 +11,20 @@ class Migration(Record, frozen=True, kw_only=True):
     source: str
     target: str
     state: str  # preparing or copying
-    pool: str  # of the new disks
+    pool: str  # of the first new disk, and of the snapshots
     port: int
     root: str
     detect_zeroes: bool
     bandwidth_mib_s: int
     cancelled: bool
+    memory_bytes: int  # that has to be copied
+    at_ms: int
     generation: int  # of the VM, which keeps it until the migration ends
 
 
 class Leftover(Record, frozen=True, kw_only=True, rename={"kind": "moved"}):
-    """What a node has to delete of a VM. ``is_gone``: the VM is no longer in the cluster."""
+    """What a node has to delete of a VM. ``is_gone``: the VM is no longer in the cluster. ``is_confirmed``: its node
+    has reached a later generation."""
 
     node: str
     vm: str
@@ -30,3 +33,4 @@ class Leftover(Record, frozen=True, kw_only=True, rename={"kind": "moved"}):
     disks: str  # a list of ``LeftoverDisk`` in JSON
     kind: LeftoverKind
     is_gone: bool = False
+    is_confirmed: bool = False

@@ -1,7 +1,8 @@
 """Commands with which source and target of a migration report. They decide where the VM runs.
 
 Until ``CompleteMigration`` is in the log, the target never resumes the VM. Afterwards, the source never does. After
-``EndMigration`` the target deletes what it has. The source sends one of both, never the target while data is copied.
+``EndMigration`` the target deletes what it has. The source sends one of both. While data is copied, the target ends a
+migration only if the source does not answer; the entry that comes first decides.
 """
 
 from __future__ import annotations
@@ -13,7 +14,9 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.features.migration import legacy
 from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
 from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.node import service as nodes
@@ -21,11 +24,14 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.records import find_pool
 from girginosvm.features.vm import rows
 from girginosvm.features.vm.records import LeftoverKind, Vm, disks_of, find_observed
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state import removals
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -80,6 +86,36 @@ class ReportTargetReady(Command, frozen=True, kw_only=True):
 
 
 @action(
+    "POST /v1/vms/{vm}/migration/step",
+    permission="vm.report",
+    summary="Report what a migration waits for",
+    audit="report what the migration of VM {vm} waits for",
+    response=dict[str, bool],
+    levels=(3,),
+)
+class ReportMigrationStep(Command, frozen=True, kw_only=True):
+    """Sent by the source or the target. It becomes the step of the operation."""
+
+    vm: VmId
+    node: Node
+    generation: Generation
+    step: Annotated[Message | None, field("Code and values of the step; null when the wait is over.")] = None
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        row = _migration(tx, self.vm, self.node, self.generation)
+        if row is not None:
+            operations.set_step(tx, self.vm, self.step or _usual_step(tx, row))
+        return {"accepted": row is not None}
+
+
+def _usual_step(tx: Tx, row: Migration) -> Message:
+    if row.source == row.target:
+        return message("step.copying-disks")
+    code = "step.target-prepares" if row.state == "preparing" else "step.copying"
+    return message(code, node=nodes.node_name(tx, row.target))
+
+
+@action(
     "POST /v1/vms/{vm}/migration/complete",
     permission="vm.report",
     summary="Give a VM to the target of its migration, or give it its new disks",
@@ -109,7 +145,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:
             is_whole = target == self.node or disk.format == "raw"
-            rows.move_disk(tx, self.vm, disk.number, migration.pool, disk.path, disk.format, is_whole=is_whole)
+            rows.move_disk(tx, self.vm, disk.number, disk.pool, disk.path, disk.format, is_whole=is_whole)
         removals.follow_vm(tx, self.vm)
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (self.vm, target))
         if (observed := find_observed(tx, self.vm)) and observed.state != "stopped":
@@ -151,7 +187,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
     levels=(2, 3),
 )
 class EndMigration(Command, frozen=True, kw_only=True):
-    """Sent by the source, or by another node as the target as long as nothing is copied."""
+    """Sent by the source, or by another node as the target as long as nothing is copied or the source does not
+    answer."""
 
     vm: VmId
     node: Node
@@ -162,26 +199,58 @@ class EndMigration(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         migration = _migration(tx, self.vm, self.node, self.generation)
-        if migration is None or (migration.source != self.node and migration.state != "preparing"):
+        if migration is None or not self._may_end(tx, migration):
             return {"accepted": False}
         fail_migration(tx, migration, self.problem_code, self.problem, self.problem_message)
         return {"accepted": True}
+
+    def _may_end(self, tx: Tx, migration: Migration) -> bool:
+        return migration.source == self.node or migration.state == "preparing" or _is_source_silent(tx, migration)
+
+
+@since(level=3, before=legacy.is_source_silent)
+def _is_source_silent(tx: Tx, migration: Migration) -> bool:
+    return bool(unresponsive_name(tx, migration.source))
+
+
+def unresponsive_name(db: Reader | Tx, node: str) -> str:
+    """Return the name of a node if the leader cannot reach it or its reports are missing, or else an empty text."""
+    return str(db.value(f"SELECT name FROM node WHERE id = ? AND {nodes.UNRESPONSIVE_SQL}", (node,)) or "")
+
+
+def cancel_for_power_off(tx: Tx, vm: str) -> None:
+    """End the migration of a VM that is powered off by force, if there is one.
+
+    No node has to agree: the target never resumes a guest without ``CompleteMigration``, which is refused from now on,
+    and until then the old disks have every write.
+    """
+    sql = "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?"
+    if migration := tx.load_one(Migration, sql, (vm,)):
+        problem = phrase("the migration was cancelled, because the VM is powered off")
+        fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
+
+
+@since(level=3, before=legacy.has_pool)
+def _has_pool(tx: Tx, migration: Migration) -> bool:
+    """Whether the pool of a migration still exists. It could be removed below feature level 3."""
+    return find_pool(tx, migration.pool) is not None
 
 
 def fail_migration(tx: Tx, migration: Migration, code: str, problem: str, problem_message: Message | None) -> None:
     """End a migration as failed. The VM stays where it is, and the target deletes what it has of it."""
     row = get_vm(tx, migration.vm)
     generation, target = row.generation + 1, migration.target
-    new = new_disks(tx, migration, row.generation)
+    has_pool = _has_pool(tx, migration)
+    new = new_disks(tx, migration, row.generation) if has_pool else ()
     tx.execute("DELETE FROM vm_migration WHERE vm = ?", (row.id,))
     if tx.one("SELECT 1 FROM node WHERE id = ?", (target,)):
         kind = LeftoverKind.DISKS_REPLACED if target == migration.source else LeftoverKind.NOT_ARRIVED
-        paths = new_memory_paths(tx, migration, row.generation).values()
+        paths = new_memory_paths(tx, migration, row.generation).values() if has_pool else ()
         memory = (LeftoverDisk(path, migration.pool, 0, "") for path in paths)
         _leave(tx, row, target, (*_incomplete_disks(tx, migration, new), *memory), kind)
     if target != migration.source:
         replicas.discard_copy(tx, row.id, target)  # the VM never ran there
-    elif new[0].is_replicated:
+    elif any(disk.is_replicated for disk in new):
         replicas.remove_replicas(tx, row.id)
     # A new generation lets the source check the VM, and resume it if libvirt has left it paused.
     rows.next_generation(tx, row.id)
@@ -208,9 +277,7 @@ def _incomplete_disks(tx: Tx, migration: Migration, disks: tuple[NewDisk, ...]) 
     """
     image = tx.one("SELECT image FROM vm_disk WHERE vm = ? AND full_copy = 0 ORDER BY n LIMIT 1", (migration.vm,))
     base = image["image"] if image and migration.source != migration.target else ""
-    return tuple(
-        LeftoverDisk(disk.path, migration.pool, disk.size_bytes, base) for disk in disks if not disk.is_replicated
-    )
+    return tuple(LeftoverDisk(disk.path, disk.pool, disk.size_bytes, base) for disk in disks if not disk.is_replicated)
 
 
 def _leave(tx: Tx, row: Vm, node: str, disks: tuple[LeftoverDisk, ...], kind: LeftoverKind) -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from girginosvm.core.errors import Conflict, Unavailable
+from collections import Counter
+
+from girginosvm.core.errors import Conflict, Problem, Unavailable
 from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import service as images
+from girginosvm.features.migration import legacy
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
@@ -18,6 +21,8 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.space import bytes_on_file_system, with_space
+from girginosvm.features.vm import rows
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of, find_observed
@@ -29,9 +34,10 @@ from girginosvm.features.vm.service import (
     require_not_migrating,
     save_placement,
 )
-from girginosvm.features.vm.tasks import require_no_task
+from girginosvm.features.vm.tasks import kept_power, require_no_task
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def placement_request(
@@ -40,21 +46,10 @@ def placement_request(
     """Return what a VM needs on another node.
 
     Raises Conflict ``migration-unsupported`` if it cannot move. ``live`` says that its guest has to continue there, and
-    does not only boot.
+    does not only boot. ``with_space`` divides its disks among their pools.
     """
+    _require_movable(db, row, pool)
     disks = disks_of(db, row.id)
-    if row.adopted or any(not disk.pool for disk in disks):
-        raise Conflict(
-            "migration-unsupported",
-            phrase(
-                "cannot migrate VM {name}: it was adopted, and its disks are outside all storage pools", name=row.name
-            ),
-        )
-    if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
-        require_no_snapshots(db, row, phrase("move to LVM"))
-    if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
-        detail = phrase("cannot move VM {name}: it has new devices that need a restart", name=row.name)
-        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
     request = PlacementRequest(
         memory_bytes=row.memory_bytes,
         disk_bytes=sum(disk.size_bytes for disk in disks) + snapshot_bytes(db, row),
@@ -71,6 +66,45 @@ def placement_request(
     return with_processor(db, request, processors.get_settings(db, row.id), guest)
 
 
+def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
+    disks = disks_of(db, row.id)
+    if row.adopted or any(not disk.pool for disk in disks):
+        raise Conflict(
+            "migration-unsupported",
+            phrase(
+                "cannot migrate VM {name}: it was adopted, and its disks are outside all storage pools", name=row.name
+            ),
+        )
+    if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
+        require_no_snapshots(db, row, phrase("move to LVM"))
+    if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
+        detail = phrase("cannot move VM {name}: it has new devices that need a restart", name=row.name)
+        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
+
+
+def space_needed(db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "") -> Counter[str]:
+    """Return the bytes that new disks of a VM need on ``target``, by the ID of each pool, that of its first disk first.
+
+    ``pool`` is the one for all disks; without it, each keeps its own.
+    """
+    needs, pools = Counter[str](), _new_pools(db, row, pool)
+    has_disks = _has_disks(db, row, target)
+    for disk in disks_of(db, row.id):
+        needs[pools[disk.n]] += 0 if has_disks else disk.size_bytes
+    needs[next(iter(needs))] += snapshot_bytes(db, row)
+    return needs
+
+
+@since(level=3, before=legacy.new_pools)
+def _new_pools(db: Reader | Tx, row: Vm, pool: str) -> dict[int, str]:
+    return {disk.n: pool or disk.pool for disk in disks_of(db, row.id)}
+
+
+@since(level=3, before=legacy.has_disks)
+def _has_disks(db: Reader | Tx, row: Vm, node: str) -> bool:
+    return node in replicas.replica_nodes(db, row.id)
+
+
 def standby_of(db: Reader | Tx, row: Vm) -> str:
     """Return the other node with a copy of a VM's disks, or an empty text. The VM can move to no other node."""
     return next((node for node in replicas.replica_nodes(db, row.id) if node != row.node), "")
@@ -78,12 +112,13 @@ def standby_of(db: Reader | Tx, row: Vm) -> str:
 
 def has_target(reader: Reader, row: Vm, *, target: str = "") -> bool:
     """Whether ``target``, or else any other node, could take the VM now."""
+    target = target or standby_of(reader, row)
     try:
-        request = placement_request(reader, row, target=target or standby_of(reader, row))
-    except Conflict:
+        request = placement_request(reader, row, target=target)
+        request, pools = with_space(reader, request, space_needed(reader, row, target=target))
+    except Problem:
         return False
     members = group_members_by_node(reader, row.project, row.anti_affinity)
-    pools = storage.pool_capacity(reader, request.pool).nodes
     return bool(nodes.preview_placement(reader, request, pools, members).node)
 
 
@@ -91,8 +126,8 @@ def choose_node(tx: Tx, row: Vm, *, target: str = "", pool: str = "", live: bool
     """Choose another node that can take the VM with its disks, and book its dedicated cores there. Raises the reason
     when there is none."""
     request = placement_request(tx, row, target=target, pool=pool, live=live)
-    members = group_members_by_node(tx, row.project, row.anti_affinity)
-    result = nodes.place(tx, request, storage.pool_capacity(tx, request.pool).nodes, members)
+    request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
+    result = nodes.place(tx, request, pools, group_members_by_node(tx, row.project, row.anti_affinity))
     pinnings.book(tx, row.id, result.node, pinnings.demand_of(tx, row))
     return result
 
@@ -121,25 +156,24 @@ def start_migration(
     if reason := address_conflict(tx, vm, target):
         raise Conflict("address-taken", phrase("cannot migrate VM {name}: {reason}", name=row.name, reason=reason))
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
-    disks = disks_of(tx, vm)
-    pool = pool or disks[0].pool
-    needs_images = default_format(storage.get_pool(tx, pool).path) == "qcow2"  # elsewhere it gets full copies
-    for disk in disks:
-        if disk.image and not disk.full_copy and needs_images:
+    pools = _new_pools(tx, row, pool)
+    for disk in disks_of(tx, vm):
+        stays_linked = default_format(storage.get_pool(tx, pools[disk.n]).path) == "qcow2"  # on LVM it is a full copy
+        if disk.image and not disk.full_copy and stays_linked:
             images.request_copy(tx, disk.image, target)
     if iso := get_options(tx, vm).iso:
         images.request_copy(tx, iso, target)
     _insert_migration(
         tx,
         row,
-        target=target,
+        target,
+        pools,
+        needs_space=not is_replicated,
         state="preparing",
-        pool=pool,
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
         memory_bytes=row.memory_bytes,
         vcpu=row.vcpu,
-        disk_bytes=0 if is_replicated else sum(disk.size_bytes for disk in disks) + snapshot_bytes(tx, row),
     )
     names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
     step = message("step.target-prepares", node=names["target"])
@@ -149,11 +183,12 @@ def start_migration(
 
 
 def start_disk_copy(
-    tx: Tx, row: Vm, *, kind: str, pool: str, detect_zeroes: bool = False, bandwidth_mib_s: int = 0
+    tx: Tx, row: Vm, *, kind: str, pool: str = "", detect_zeroes: bool = False, bandwidth_mib_s: int = 0
 ) -> OperationStarted:
     """Let the VM's node copy its disks to other volumes there, and use those afterwards.
 
-    ``kind`` is the kind of the operation. The VM is running, or off. It can't be started or stopped meanwhile.
+    ``kind`` is the kind of the operation. ``pool`` is the one for all disks; without it, each keeps its own. The VM is
+    running, or off. It can't be started or shut down meanwhile.
     """
     require_no_snapshots(
         tx, row, phrase("be replicated") if kind == "vm.replicate" else phrase("change its pool on the same node")
@@ -163,24 +198,34 @@ def start_disk_copy(
         raise Conflict(
             "migration-unsupported", phrase("cannot replicate VM {name}: it has an ISO image", name=row.name), hint=hint
         )
+    row = _keep_guest_off(tx, row)
     if row.power == "on":
         _require_running(tx, row)
     _require_no_leftover(tx, row, row.node)
-    disk_bytes = placement_request(tx, row).disk_bytes
-    require_space(tx, row.node, pool, disk_bytes)
+    _require_movable(tx, row)
+    needs = space_needed(tx, row, pool=pool)
+    for needed in needs:
+        require_space(tx, row.node, needed, bytes_on_file_system(tx, row.node, needed, needs))
     _insert_migration(
         tx,
         row,
-        target=row.node,
+        row.node,
+        _new_pools(tx, row, pool),
+        needs_space=True,
         state="copying",
-        pool=pool,
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
         memory_bytes=0,
         vcpu=0,
-        disk_bytes=disk_bytes,
     )
     return OperationStarted(row.id, _start_operation(tx, row, kind, message("step.copying-disks")), row.node)
+
+
+@since(level=3, before=legacy.keep_guest_off)
+def _keep_guest_off(tx: Tx, row: Vm) -> Vm:
+    """Return the VM, whose desired state is off from now on if its guest has shut itself down."""
+    rows.update_vm(tx, row.id, power=kept_power(tx, row))
+    return get_vm(tx, row.id)
 
 
 def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
@@ -223,20 +268,36 @@ def _require_no_leftover(tx: Tx, row: Vm, *node_ids: str) -> None:
             raise Unavailable("leftover-exists", detail, retry_after_s=5)
 
 
-def _insert_migration(tx: Tx, row: Vm, **columns: str | int) -> None:
+def _insert_migration(
+    tx: Tx, row: Vm, target: str, pools: dict[int, str], *, needs_space: bool, **columns: str | int
+) -> None:
+    """Insert the rows of a migration. ``pools`` has the pool of each new disk, by its number."""
     require_no_task(tx, row)
     replicas.end_protection(tx, row.id)
+    disk_bytes = _insert_disks(tx, row, target, pools, needs_space=needs_space)
     tx.insert(
         "vm_migration",
         vm=row.id,
         created_index=tx.index,
         source=row.node,
+        target=target,
+        pool=next(iter(pools.values())),
+        disk_bytes=disk_bytes + snapshot_bytes(tx, row),
         port=0,
         root="",
         cancelled=0,
         at_ms=tx.log_time_ms,
         **columns,
     )
+
+
+@since(level=3, before=legacy.insert_disks)
+def _insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], *, needs_space: bool) -> int:
+    """Record the pool of each new disk, and book it there. Returns the bytes that are left to book, which are none."""
+    for disk in disks_of(tx, row.id):
+        booked_bytes = disk.size_bytes if needs_space else 0
+        tx.insert("vm_migration_disk", vm=row.id, n=disk.n, node=node, pool=pools[disk.n], booked_bytes=booked_bytes)
+    return 0
 
 
 def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
@@ -256,15 +317,17 @@ def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
 def address_conflict(db: Reader | Tx, vm: str, node: str) -> Message | str:
     """Why a VM cannot be on a node because of its addresses, or an empty text. In NAT networks, VMs on different nodes
     may have the same address, since they may have joined the cluster with it."""
-    rows = db.all(
+    others = db.all(
         "SELECT other_vm.name, other.address FROM vm_nic mine JOIN vm_nic other ON other.network = mine.network "
         "AND other.address = mine.address AND other.vm <> mine.vm JOIN vm other_vm ON other_vm.id = other.vm "
         "WHERE mine.vm = ? AND mine.address <> '' AND other_vm.node = ? ORDER BY other.vm, other.n LIMIT 1",
         (vm, node),
     )
     return (
-        phrase("VM {vm} on that node has the same address, {address}", vm=rows[0]["name"], address=rows[0]["address"])
-        if rows
+        phrase(
+            "VM {vm} on that node has the same address, {address}", vm=others[0]["name"], address=others[0]["address"]
+        )
+        if others
         else ""
     )
 

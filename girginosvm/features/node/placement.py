@@ -162,23 +162,16 @@ def _failed_filter(request: PlacementRequest, node: Candidate) -> tuple[str, Pla
 
 
 def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple[str, PlacementMessage | None]:
-    pool = node.pool
-    if pool is None:
-        return "pool-unknown", PlacementMessage("pool-unknown", {"pool": request.pool})
-    if pool.problem:
-        return "pool-faulty", PlacementMessage("pool-faulty", {"pool": request.pool, "why": pool.problem})
+    pool = failed_pool_filter(request.pool, node.pool, request.disk_bytes)
+    if pool and pool[0] != "pool-full":  # that filter comes after the one for memory
+        return pool
     free = node.memory_bytes - node.reserve_bytes - node.provisioned_bytes - node.idle_huge_bytes
     if request.memory_bytes > free and node.id not in request.in_huge_pages:
         return "memory-short", PlacementMessage(
             "memory", {"free": format_size(max(free, 0)), "asked": format_size(request.memory_bytes)}
         )
-    if request.disk_bytes > pool.available_bytes:
-        left, reserve = format_size(max(pool.available_bytes, 0)), format_size(pool.reserve_bytes)
-        message = PlacementMessage(
-            "pool-full",
-            {"pool": request.pool, "left": left, "reserve": reserve, "asked": format_size(request.disk_bytes)},
-        )
-        return "pool-full", message
+    if pool:
+        return pool
     if conflict := group_conflict(request.group, node.group_members, required=request.required):
         return "group-apart", conflict
     return "", None
@@ -191,6 +184,24 @@ def group_conflict(group: str, members: GroupMembers, *, required: bool) -> Plac
     if members.are_copies:
         return PlacementMessage("group-standby", {"group": group, "name": members.names[0]})
     return _group(group, members.names)
+
+
+def failed_pool_filter(name: str, pool: PoolSpace | None, disk_bytes: int) -> tuple[str, PlacementMessage] | None:
+    """Code and message of the first filter that a pool of a node fails; None when it can take ``disk_bytes``."""
+    if pool is None:
+        return "pool-unknown", PlacementMessage("pool-unknown", {"pool": name})
+    if pool.problem:
+        return "pool-faulty", PlacementMessage("pool-faulty", {"pool": name, "why": pool.problem})
+    if disk_bytes > pool.available_bytes:
+        left, reserve = format_size(max(pool.available_bytes, 0)), format_size(pool.reserve_bytes)
+        values: dict[str, str | int] = {
+            "pool": name,
+            "left": left,
+            "reserve": reserve,
+            "asked": format_size(disk_bytes),
+        }
+        return "pool-full", PlacementMessage("pool-full", values)
+    return None
 
 
 def _memory_share(request: PlacementRequest, node: Candidate) -> int:

@@ -13,13 +13,14 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.schedule import service
 from girginosvm.features.schedule.cron import parse_cron
 from girginosvm.features.schedule.records import StoredSchedule
-from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, plan_snapshot, supports_snapshots
+from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, is_in_one_pool, plan_snapshot, supports_snapshots
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_SCHEDULES: Final = 20
 MAX_DELAY_MS: Final = 600_000  # a later run would surprise its user
@@ -28,6 +29,15 @@ _DEFAULT_KEEP: Final = 7
 
 def _invalid(pointer: str, detail: Message | str) -> Invalid:
     return Invalid("schedule-invalid", detail, errors=(field_error(pointer, detail),))
+
+
+@since(level=3)
+def _require_one_pool(tx: Tx, vm: Vm) -> None:
+    if not is_in_one_pool(tx, vm.id):
+        detail = phrase(
+            "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool", vm=vm.name
+        )
+        raise Conflict("snapshot-unsupported", detail)
 
 
 @action(
@@ -59,10 +69,12 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
         row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
         if self.keep and self.what != "snapshot":
             raise _invalid("/keep", phrase("--keep is for snapshots only"))
-        if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
-            raise Conflict(
-                "snapshot-unsupported", phrase("the disks of VM {name} cannot have snapshots", name=row.name)
-            )
+        if self.what == "snapshot":
+            if row.adopted or not supports_snapshots(tx, self.vm):
+                raise Conflict(
+                    "snapshot-unsupported", phrase("the disks of VM {name} cannot have snapshots", name=row.name)
+                )
+            _require_one_pool(tx, row)
         if len(service.schedules_of(tx, self.vm)) >= MAX_SCHEDULES:
             raise _invalid(
                 "/vm",

@@ -3,6 +3,7 @@
 The source gets a task that copies the disks, and the clone gets a task that waits for the copies.
 """
 
+from collections import Counter
 from typing import Annotated
 
 import msgspec
@@ -18,9 +19,10 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
-from girginosvm.features.snapshot import service
+from girginosvm.features.snapshot import legacy, service
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.space import with_space
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
@@ -29,6 +31,7 @@ from girginosvm.features.vm.requirements import with_processor, with_requirement
 from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
 from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
@@ -108,18 +111,20 @@ class CloneVm(Command, frozen=True, kw_only=True):
 
     def _insert_clone(self, tx: Tx, source: Vm, clone: str) -> None:
         disks = disks_of(tx, self.vm)
-        pool = storage.pool_capacity(tx, disks[0].pool)
+        pools, needs = _pools_of_copies(tx, disks), Counter[str]()
+        for disk in disks:
+            needs[pools[disk.n]] += disk.size_bytes
         request = PlacementRequest(
             memory_bytes=source.memory_bytes,
-            disk_bytes=sum(disk.size_bytes for disk in disks),
-            pool=pool.name,
+            disk_bytes=needs.total(),
+            pool=storage.get_pool(tx, disks[0].pool).name,
             firmware=source.firmware,
             node=source.node,
         )
         options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
         processor = processors.get_settings(tx, self.vm)
         request = with_processor(tx, with_requirements(tx, request, options, demand), processor)
-        save_placement(tx, clone, source.node, 1, nodes.place(tx, request, pool.nodes, {}).candidates)
+        save_placement(tx, clone, source.node, 1, nodes.place(tx, *with_space(tx, request, needs), {}).candidates)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
         rows.insert_vm(
             tx,
@@ -133,11 +138,12 @@ class CloneVm(Command, frozen=True, kw_only=True):
             **{name: getattr(source, name) for name in copied},
         )
         for number, disk in enumerate(disks):
+            pool = storage.get_pool(tx, pools[disk.n])
             disk_format = default_format(pool.path)
             copy = Disk(
                 vm=clone,
                 n=number,
-                pool=disks[0].pool,
+                pool=pool.id,
                 path=disk_path(pool.path, f"{clone}-{number}", disk_format),
                 format=disk_format,
                 size_bytes=disk.size_bytes,
@@ -156,3 +162,9 @@ class CloneVm(Command, frozen=True, kw_only=True):
         store_options(tx, clone, kept)
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)
+
+
+@since(level=3, before=legacy.pools_of_copies)
+def _pools_of_copies(tx: Tx, disks: list[Disk]) -> dict[int, str]:
+    """Return the pool for the copy of each disk, by the number of the original."""
+    return {disk.n: disk.pool for disk in disks}

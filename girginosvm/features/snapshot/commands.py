@@ -34,6 +34,11 @@ def supports_snapshots(tx: Tx, vm: str) -> bool:
     return not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND format <> 'qcow2' LIMIT 1", (vm,))
 
 
+def is_in_one_pool(tx: Tx, vm: str) -> bool:
+    """Whether all disks of a VM are in the same pool, where the space of a snapshot that stays is booked."""
+    return len({disk.pool for disk in disks_of(tx, vm)}) == 1
+
+
 def _hardware(tx: Tx, vm: Vm) -> str:
     """Return a text that describes the hardware of a VM.
 
@@ -123,7 +128,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     Without a name, the snapshot is named after the time.
     """
     disks = disks_of(tx, vm.id)
-    if not supports_snapshots(tx, vm.id) or len({disk.pool for disk in disks}) > 1:
+    if not supports_snapshots(tx, vm.id) or not is_in_one_pool(tx, vm.id):
         detail = phrase(
             "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool", vm=vm.name
         )

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.storage.records import Pool, RetainedDisk
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 if TYPE_CHECKING:
@@ -26,3 +28,8 @@ def describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:
 def ignore_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
     """Retain a disk without looking for a row that it already has."""
     return None
+
+
+def name_in_request(db: Reader | Tx, request: PlacementRequest, pool: str) -> str:
+    """Below feature level 3, name a pool as the request does: by its ID for a migration. Batches store such texts."""
+    return request.pool

@@ -295,6 +295,8 @@ class DestroyVm(Command, frozen=True, kw_only=True):
     force: Annotated[bool, field("Delete a running VM, too. It is powered off first.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
+        if self.force:
+            removals.interrupt_work(tx, self.vm)
         row = get_vm(tx, self.vm)
         report = tx.one("SELECT state FROM vm_found WHERE vm = ?", (self.vm,))
         if not self.force and (row.power == "on" or (report and report["state"] == "running")):

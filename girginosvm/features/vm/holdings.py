@@ -9,7 +9,7 @@ from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, De
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.lost_images import give_up_creations
-from girginosvm.features.vm.records import StoredTask
+from girginosvm.features.vm.records import LeftoverKind, StoredTask
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
@@ -32,6 +32,19 @@ def _restart_task(tx: Tx, row: Row) -> None:
     except (KeyError, msgspec.MsgspecError) as error:
         raise Invalid("body-invalid", phrase("a row does not fit the table {table}", table="vm_task")) from error
     tasks.start_task(tx, get_vm(tx, row["vm"]), task)
+
+
+def _release_former_disks(tx: Tx, vm: str) -> None:
+    """Let the nodes that a deleted VM has left delete its former disks, which they would otherwise retain.
+
+    They remain the only ones if the VM is lost with its node, or is deleted before that node has confirmed its arrival.
+    """
+    tx.execute(
+        "UPDATE vm_leftover SET moved = ?2 WHERE vm = ?1 AND moved = ?3 AND EXISTS (SELECT 1 FROM vm "
+        "LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.id = ?1 "
+        "AND (doomed = 'purge' OR doomed = 'keep' AND f.generation > vm_leftover.generation))",
+        (vm, LeftoverKind.SUPERSEDED.value, LeftoverKind.MOVED.value),
+    )
 
 
 _OLD_DISKS: Final = Block(
@@ -118,7 +131,9 @@ HOLDINGS: Final = (
     ),
     Holding(
         "vm_leftover",
-        vm=Keep(),
+        vm=Call(_release_former_disks, level=3),
+        clone=LEFT_OUT,
+        move=Keep(),
         node=(
             Block(
                 phrase("it has not deleted the old disks of these moved VMs yet"),

@@ -8,6 +8,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.service import OperationStarted, get_kept_vm, get_vm, request_change, skip_reboots
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
 
@@ -50,7 +51,7 @@ class StartVm(Command, frozen=True, kw_only=True):
 class StopVm(Command, frozen=True, kw_only=True):
     """The guest gets a shutdown request, through its guest agent or ACPI. It may ignore the request; `--force --after
     60` powers the VM off if it is still running after 60 seconds. Without `--after`, `--force` powers it off
-    immediately. A deletion that waits for an unreachable node is cancelled."""
+    immediately. `--force` also cancels a migration. A deletion that waits for an unreachable node is cancelled."""
 
     vm: VmRef
     graceful: Annotated[
@@ -76,6 +77,8 @@ class StopVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         if tx.version > 1:
             self.validate()
+        if self.force:
+            removals.interrupt_work(tx, self.vm)
         row = get_kept_vm(tx, self.vm)
         after_s = self.after_s or (60 if self.graceful else 0)
         mode = "force" if self.force and not after_s else "graceful"

@@ -307,6 +307,16 @@ class FakeDomains:
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "suspended")
 
+    def eject_disk(self, vm: str, path: str) -> None:
+        """Let a guest give a disk up, as "Safely Remove Hardware" does. It has the disk again at its next start."""
+        with self._state.edit("domains") as domains:
+            record = _require_domain(domains, vm)
+            if record.live is not None:
+                disks = tuple(disk for disk in record.live.disks if disk.path != path)
+                record.live = msgspec.structs.replace(record.live, disks=disks)
+            domains[vm] = msgspec.to_builtins(record)
+        self._emit(vm, "removed disk")
+
     def hang(self, vm: str, *, is_hung: bool = True) -> None:
         """Let the QEMU of a running VM stop answering, or answer again. As on a real host, there is no event."""
         with self._state.edit("domains") as domains:

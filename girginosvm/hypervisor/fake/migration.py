@@ -16,6 +16,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
+from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -72,11 +73,9 @@ class FakeMigrations:
             self._running.pop(vm, None)
 
     async def _copy_disks(self, spec: DiskCopySpec) -> None:
-        used = {disk.path for disk in self._domains.used_disks(spec.vm, generation=spec.generation)}
+        used = self._require_disks_to_copy(spec)
         volumes = self._state.section("volumes")
         for old, new in spec.disks.items():
-            if not used & {old, new.path}:
-                raise HostError("disk-copy-failed", f"{spec.vm} has no disk {old}")
             size = volumes.get(new.path)
             if not new.path.startswith("/dev/") and (size is None or size < volumes.get(old, size)):
                 raise HostError("disk-copy-failed", f"cannot copy {old} to {new.path}: it is missing or too small")
@@ -85,24 +84,44 @@ class FakeMigrations:
                 copies[spec.vm] = True
             try:
                 await self._state.apply_faults("migrations.copy_disks")
+                self._require_disks_to_copy(spec)
                 self._domains.switch_disks(spec)
             finally:
                 self._end_copy(spec.vm)
+
+    def _require_disks_to_copy(self, spec: DiskCopySpec) -> set[str]:
+        """Return the paths that the VM uses. Raises HostError unless they have the old or the new one of each disk."""
+        disks = self._domains.used_disks(spec.vm, generation=spec.generation)
+        used = {disk.path for disk in disks}
+        require_attached_disks(spec.vm, disks, (old for old, new in spec.disks.items() if new.path not in used))
+        return used
 
     def _end_copy(self, vm: str) -> None:
         with self._state.edit("copies") as copies:
             copies.pop(vm, None)
 
-    async def _send(self, spec: MigrationSpec) -> None:
+    async def _guest_to_send(self, spec: MigrationSpec) -> ObservedDomain:
         domain = next((domain for domain in await self._domains.observe() if domain.id == spec.vm), None)
-        if domain is None or domain.power is not PowerState.RUNNING:
+        if domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED):
             raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
+        if domain.reason == "ioerror":
+            raise HostError("libvirt-refused", f"migrating {spec.vm}: failed due to I/O error")
+        require_attached_disks(domain.name, self._domains.used_disks(spec.vm, generation=spec.generation), spec.disks)
+        return domain
+
+    async def _send(self, spec: MigrationSpec) -> None:
+        await self._guest_to_send(spec)
         await self._state.apply_faults("migrations.send")
-        self._domains.require_responding(spec.vm)
+        domain = await self._guest_to_send(spec)  # it may have ended, or have ejected a disk, during the copy
         disks = tuple(msgspec.structs.replace(disk, path=spec.disks.get(disk.path, disk.path)) for disk in domain.disks)
+        volumes = self._state.section("volumes")
+        sent = (
+            msgspec.structs.replace(domain, disks=disks),
+            {new: volumes.get(old, 0) for old, new in spec.disks.items()},
+        )
         try:
             reader, writer = await asyncio.open_unix_connection(self.sockets(spec.vm, is_target=False)["libvirt"])
-            writer.write(msgspec.json.encode(msgspec.structs.replace(domain, disks=disks)) + b"\n")
+            writer.write(msgspec.json.encode(sent) + b"\n")
             answer = await reader.readline()
             writer.close()
         except OSError as error:
@@ -113,7 +132,10 @@ class FakeMigrations:
 
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, msgspec.MsgspecError, HostError):
-            domain = msgspec.json.decode(await reader.readline(), type=ObservedDomain)
+            domain, sizes = msgspec.json.decode(await reader.readline(), type=tuple[ObservedDomain, dict[str, int]])
+            volumes = self._state.section("volumes")
+            if any(volumes.get(path, -1) < size for path, size in sizes.items()):
+                raise HostError("libvirt-refused", "a disk is missing or too small")
             require_runnable(self._state, domain.processor)
             self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"))
             writer.write(b"received\n")

@@ -260,6 +260,7 @@ class LibvirtConnection:
                 (libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, self._on_lifecycle),
                 (libvirt.VIR_DOMAIN_EVENT_ID_REBOOT, self._on_reboot),
                 (libvirt.VIR_DOMAIN_EVENT_ID_AGENT_LIFECYCLE, self._on_agent),
+                (libvirt.VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, self._on_device_removed),
             )
         ]
         return connection
@@ -275,6 +276,9 @@ class LibvirtConnection:
         elif event in (libvirt.VIR_DOMAIN_EVENT_SHUTDOWN, libvirt.VIR_DOMAIN_EVENT_STARTED):
             self.ended_by_host.discard(domain.UUIDString())
         self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), event_name(event))))
+
+    def _on_device_removed(self, _c: Any, domain: Any, alias: str, _opaque: object) -> None:
+        self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), f"removed {alias}")))
 
     def _on_reboot(self, _c: Any, domain: Any, _opaque: object) -> None:
         self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), "rebooted")))

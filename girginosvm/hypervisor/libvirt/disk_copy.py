@@ -29,6 +29,7 @@ import msgspec
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, PowerState
 from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import disk_xml, parse_domain, source_path
 from girginosvm.hypervisor.libvirt.managed_domains import (
@@ -53,6 +54,7 @@ _CHECK_INTERVAL_S: Final = 0.5
 # How long a guest may be paused until both disks are equal. Only its last writes are left to copy.
 _MAX_PAUSE_S: Final = 60
 _SWITCH_TIMEOUT_S: Final = 300
+_RESTART_TIMEOUT_S: Final = 300  # of libvirt
 
 
 class _State(Enum):
@@ -112,11 +114,12 @@ class DiskCopier:
 
     async def _wait_for_call(self, vm: str, work: Callable[[Any], AnswerT]) -> AnswerT:
         """Call libvirt, and wait while it does not run, for example during its update. QEMU continues to copy."""
+        end = time.monotonic() + _RESTART_TIMEOUT_S
         while True:
             try:
                 return await self._connection.call(f"copying disks of {vm}", work)
             except HostError as error:
-                if error.code != "libvirt-unreachable":
+                if error.code != "libvirt-unreachable" or time.monotonic() > end:
                     raise
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
@@ -210,9 +213,7 @@ def _old_disks(domain: Any, spec: DiskCopySpec) -> tuple[DiskSpec, ...]:
     """Return the disks that the VM still has to exchange."""
     disks = parse_domain(domain.XMLDesc(0)).disks
     paths = {disk.path for disk in disks}
-    for old, new in spec.disks.items():
-        if not paths & {old, new.path}:
-            raise HostError("disk-copy-failed", f"{domain.name()} has no disk {old}")
+    require_attached_disks(domain.name(), disks, (old for old, new in spec.disks.items() if new.path not in paths))
     return tuple(disk for disk in disks if disk.path in spec.disks)
 
 

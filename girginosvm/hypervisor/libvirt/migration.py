@@ -18,6 +18,7 @@ import libvirt
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, PowerState
 from girginosvm.core.host.pool_paths import format_of
+from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
@@ -144,6 +145,7 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
     definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE)
     if parse_domain(definition).generation > spec.generation:
         raise PreconditionFailed("generation-stale", f"the host has a newer generation of {domain.name()}")
+    require_attached_disks(domain.name(), parse_domain(definition).disks, spec.disks)
     target = target_xml(definition, spec)
     parameters: dict[str, Any] = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"unix://{_socket_path(spec.vm, 'memory')}",
@@ -155,9 +157,9 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
     flags = _FLAGS
     if disks := _disks_to_copy(definition, spec):
         parameters[libvirt.VIR_MIGRATE_PARAM_DISKS_URI] = f"unix://{_socket_path(spec.vm, 'disks')}"
-        parameters[libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS] = disks
+        parameters[libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS] = disks  # libvirt refuses one that is ejected meanwhile
         # A linked clone has an image below it on the target, too, unless the disk becomes raw.
-        copies_all = any(format_of(path) == "raw" for path in spec.disks.values())
+        copies_all = any((format_of(old), format_of(new)) == ("qcow2", "raw") for old, new in spec.disks.items())
         flags |= libvirt.VIR_MIGRATE_NON_SHARED_DISK if copies_all else libvirt.VIR_MIGRATE_NON_SHARED_INC
     else:
         # libvirt refuses disks with a write-back cache, which a disk has until the next start after it was replicated.

@@ -215,8 +215,8 @@ def simulate(scenario, seed=1):
         for module in ("replicas", "domains"):
             stack.enter_context(patch(f"girginosvm.hypervisor.fake.{module}._POLL_S", TICK_S))
         for name in (
-            "reconciler.ChannelProcess",
-            "reconciler.SerialLogReceiver",
+            "target.ChannelProcess",
+            "target.SerialLogReceiver",
             "source.ChannelProcess",
             "source.SerialLogSender",
         ):

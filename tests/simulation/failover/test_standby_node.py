@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.core.errors import Problem, ResourceExhausted
+from girginosvm.core.errors import Problem
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ha.queries import DrillFailover
 from girginosvm.features.hardware.commands import ChangeVm
@@ -84,7 +84,6 @@ def test_drill_promises_no_failover_to_node_that_lacks_the_firmware():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="the disks are booked again on the node that has them", raises=ResourceExhausted)
 def test_migration_to_standby_node_needs_no_more_space():
     async def scenario(cluster):
         vm = await cluster.create_vm(disk_gb=90)  # each pool has 190 GiB for VMs
@@ -95,7 +94,6 @@ def test_migration_to_standby_node_needs_no_more_space():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="all replicated disks are booked in the pool of the first one", raises=AssertionError)
 def test_replicated_disk_in_second_pool_stays_booked_there():
     async def scenario(cluster):
         vm = await cluster.create_vm(replicated=False)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.migration.commands import MigrateVm
 from tests.simulation.failover.simulated_cluster import simulate
@@ -11,7 +9,6 @@ from tests.support.member_records import FIRST, SECOND
 from tests.support.node_records import create_vm
 
 
-@pytest.mark.xfail(reason="the target waits for the image without a limit", raises=AssertionError)
 def test_migration_fails_with_the_reason_when_target_cannot_get_the_image():
     async def scenario(cluster):
         vm, image = create_vm(cluster.engine, "web", node=FIRST)["vm"], cluster.value("SELECT id FROM image")

@@ -117,6 +117,11 @@ def _migrate_vm(c):
     return {"vm": vm.name} | c.one({}, {}, other, {"pool": c.pool()}, other | {"pool": c.pool()})
 
 
+def _eject_disk(c):
+    vm = c.vm(lambda vm: is_own(c, vm) and runs(c, vm))
+    return {"vm": vm.name, "number": c.one(*vm.disks).number}
+
+
 def _running_operation(c, *kinds):
     return c.item("ListOperations", lambda operation: operation.kind in kinds, filter="state=running")
 
@@ -276,6 +281,7 @@ INCIDENTS = {
     "cut_power": (5, _cut_power),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
     "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),
+    "eject_disk": (4, _eject_disk),
     "define_unmanaged_vm": (0.5, lambda c: c.at_most(_MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),
     "upload_image": (2, _upload_image),
 }

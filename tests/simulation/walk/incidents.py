@@ -57,6 +57,15 @@ async def end_guest(run, vm, reason):
             node.host.domains.kill(id_, power=power, reason=reason)
 
 
+async def eject_disk(run, vm, number):
+    """Let a guest give up a disk until its next start."""
+    vm = run.find_vm(vm)
+    for node in run.cluster.nodes:
+        if vm.id in node.host.running_vms():
+            path = next(disk.path for disk in vm.disks if disk.number == number)
+            node.host.domains.eject_disk(vm.id, node.host.path(path))
+
+
 async def define_unmanaged_vm(run, node, name):
     host, disk = run.cluster.node(node).host, DiskSpec(f"/vms/{name}.qcow2", "qcow2", "vda")
     host.state.section("volumes")[host.path(disk.path)] = 10 * GIB

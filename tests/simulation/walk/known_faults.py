@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from tests.simulation.walk.sequences import step
-
 
 class KnownFault(NamedTuple):
     """``sequence`` is for ``run_sequence``. ``is_met_by`` gets the run, an action and its fields."""
@@ -43,14 +41,3 @@ def _shrinks_memory_of_guest(run, action, fields):
 @_known_fault("bookings: 512 MiB of memory are booked, and its VMs have 1024", _shrinks_memory_of_guest)
 async def memory_that_a_running_guest_still_has_is_free(run):
     await run.do("ChangeVm", vm="web", memory_mb=512)
-
-
-def _replicates_disks_of_two_pools(run, action, fields):
-    return action == "PrepareVm" and len({disk.pool for disk in run.find_vm(fields["vm"]).disks}) > 1
-
-
-@_known_fault("bookings: 0 GiB are booked in /h1/srv/big, which has 5", _replicates_disks_of_two_pools)
-async def replicated_disks_are_all_booked_in_the_pool_of_the_first(run):
-    await step(run, "AddPool", name="big", path="/srv/big")
-    await step(run, "AddDisk", vm="web", size_gb=5, pool="big")
-    await run.do("PrepareVm", vm="web")

@@ -44,11 +44,13 @@ class Markers:
                     self._write_disks(node.host, vm)
 
     def _write_disks(self, host, vm):
-        disks = [disk for disk in host.guest(vm.id).disks if not disk.read_only]
-        for listed, used in zip(vm.disks, disks, strict=False):  # a disk that is being added is listed already
+        used = {host.path(disk.path) for disk in host.guest(vm.id).disks}
+        for listed in vm.disks:
+            if host.path(listed.path) not in used:  # it is being added, or the guest has ejected it
+                continue
             marker = f"{vm.name}/{listed.number}#{next(self._numbers)}"
             with contextlib.suppress(BlockingIOError):  # DRBD has suspended the write: the guest still waits for it
-                host.write(used.path, marker)
+                host.write(listed.path, marker)
                 self._set(vm.id, self._states[vm.id] | {listed.number: {marker}})
 
     def find_violations(self, cluster):

@@ -53,7 +53,6 @@ async def test_tpm_and_uefi_variables_are_kept_together_with_the_disks(engine, t
     assert (vm in harness.host.state.section("kept_firmware_state")) == is_target_lost
 
 
-@pytest.mark.xfail(reason="the source retains the disks of every VM that is gone", raises=AssertionError)
 async def test_slow_source_retains_no_disk_of_vm_that_has_run_on_the_target_and_was_purged(engine, tmp_path):
     harness, vm = move_vm(engine, tmp_path)
     engine.run(ReportVm(vm=vm, node=SECOND, state="running", observed_generation=2), node=SECOND)

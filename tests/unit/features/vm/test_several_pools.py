@@ -2,10 +2,11 @@
 
 import pytest
 
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import Problem, ResourceExhausted
 from girginosvm.features.hardware.disks import AddDisk
 from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.reports import CompleteMigration, ReportTargetReady
+from girginosvm.features.migration.evacuation_status import ShowEvacuation
+from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
 from girginosvm.features.schedule.commands import AddSchedule
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
@@ -31,7 +32,6 @@ def pools_of(harness, vm):
     return [disk.pool for disk in show(harness, vm).disks]
 
 
-@pytest.mark.xfail(reason="a migration puts all disks into the pool of the first one", raises=AssertionError)
 async def test_migration_keeps_each_disk_in_its_pool(harness, vm):
     engine = harness.engine
     add_node(engine, "n2")
@@ -44,13 +44,63 @@ async def test_migration_keeps_each_disk_in_its_pool(harness, vm):
     assert (show(harness, vm).node, pools_of(harness, vm)) == ("n2", ["default", "big"])
 
 
-@pytest.mark.xfail(reason="a clone has all disks in the pool of the first one", raises=AssertionError)
+def booked_gb(harness, node):
+    rows = harness.engine.rows(
+        "SELECT name, booked_bytes >> 30 AS gb FROM pool_load JOIN pool ON id = pool WHERE node = ? ORDER BY name", node
+    )
+    return {row["name"]: row["gb"] for row in rows if row["gb"]}
+
+
+def add_target(harness, **big):
+    add_node(harness.engine, "n2")
+    add_pool(harness.engine, "n2", free_gb=big.pop("default_gb", 40), filesystem="root")
+    add_pool(harness.engine, "n2", pool="big", **big)
+
+
+async def test_migration_books_each_disk_in_its_pool_until_it_ends(harness, vm):
+    add_target(harness)  # the first pool is too small for both disks
+    harness.engine.run(MigrateVm(vm=vm, target="n2"))
+    assert booked_gb(harness, "n2") == booked_gb(harness, NODE)
+    assert booked_gb(harness, "n2")["big"] == 50
+    generation = show(harness, vm).generation
+    harness.engine.run(EndMigration(vm=vm, node=NODE, generation=generation, problem_code="failed", problem="failed"))
+    assert booked_gb(harness, "n2") == {}
+    assert "/srv/big/" in harness.row("SELECT disks FROM vm_leftover")["disks"]
+
+
+async def test_migration_to_a_named_pool_puts_all_disks_there(harness, vm):
+    add_target(harness)
+    harness.engine.run(MigrateVm(vm=vm, target="n2", pool=find_pool(harness.engine, "big")))
+    assert booked_gb(harness, "n2") == {"big": sum(booked_gb(harness, NODE).values())}
+
+
+@pytest.mark.parametrize(
+    ("target", "pool"),
+    [
+        ({"free_gb": 40}, "big"),
+        ({"default_gb": 0}, "default"),
+        ({"free_gb": 53, "default_gb": 53, "filesystem": "root"}, "big"),  # each disk alone would fit
+    ],
+)
+async def test_migration_that_lacks_space_is_refused_with_the_name_of_the_pool(harness, vm, target, pool):
+    add_target(harness, **target)
+    with pytest.raises(ResourceExhausted, match=f"too little space in storage pool {pool}:"):
+        harness.engine.run(MigrateVm(vm=vm, target="n2"))
+    (item,) = ShowEvacuation(node=NODE, preview=True).fetch(harness.engine.reader).items
+    assert (item.code, f"storage pool {pool}:" in item.detail) == ("pool-full", True)
+
+
+async def test_clone_is_refused_if_the_pool_of_its_second_disk_is_full(harness, vm):
+    add_pool(harness.engine, NODE, pool="big", free_gb=80)
+    with pytest.raises(ResourceExhausted, match="storage pool big:"):
+        harness.run(CloneVm(vm=vm, name="copy"))
+
+
 async def test_clone_has_each_disk_in_the_pool_of_its_original(harness, vm):
     assert await do(harness, CloneVm(vm=vm, name="copy")) == "done"
     assert pools_of(harness, harness.row("SELECT id FROM vm WHERE name = 'copy'")["id"]) == ["default", "big"]
 
 
-@pytest.mark.xfail(reason="a schedule is accepted although each of its snapshots is refused", raises=AssertionError)
 async def test_snapshot_schedule_is_accepted_only_if_a_snapshot_is(harness, vm):
     def is_accepted(command):
         try:

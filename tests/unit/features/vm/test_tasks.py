@@ -2,7 +2,7 @@
 
 import pytest
 
-from girginosvm.core.errors import Conflict, Problem, ResourceExhausted
+from girginosvm.core.errors import Problem, ResourceExhausted
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.firewall.commands import SetPreset
 from girginosvm.features.guest.cloud_init import ShowUserData, UserData
@@ -187,7 +187,6 @@ async def test_memory_that_is_taken_from_a_running_vm_stays_booked_until_its_res
     assert create_vm(harness.engine, "second", memory_mb=12 * 1024)["vm"]
 
 
-@pytest.mark.xfail(reason="it is refused as not running, although it works after vm stop", raises=Conflict)
 async def test_disks_of_a_guest_that_has_shut_down_can_move_to_another_pool(harness):
     vm = await running(harness, "web")
     harness.run(AddPool(name="second", path="/srv/second"))

@@ -1,0 +1,37 @@
+"""What migrations do differently below feature level 3. Old log entries must give the same rows."""
+
+from girginosvm.features.migration.records import Migration
+from girginosvm.features.vm.records import Vm, disks_of
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+
+def new_pools(db: Reader | Tx, row: Vm, pool: str) -> dict[int, str]:
+    """Put all disks into ``pool``, or else into the pool of the first one."""
+    disks = disks_of(db, row.id)
+    return {disk.n: pool or disks[0].pool for disk in disks}
+
+
+def has_disks(db: Reader | Tx, row: Vm, node: str) -> bool:
+    """Return False: the standby node needs the space for the disks once more."""
+    return False
+
+
+def insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], *, needs_space: bool) -> int:
+    """Insert nothing, and leave the size of all disks to the row of the migration."""
+    return sum(disk.size_bytes for disk in disks_of(tx, row.id)) if needs_space else 0
+
+
+def keep_guest_off(tx: Tx, row: Vm) -> Vm:
+    """Change nothing: the disks of a guest that has shut itself down cannot be copied."""
+    return row
+
+
+def is_source_silent(tx: Tx, migration: Migration) -> bool:
+    """Return False: only the source ends a migration that copies."""
+    return False
+
+
+def has_pool(tx: Tx, migration: Migration) -> bool:
+    """Return True: the end of a migration whose pool was removed is refused."""
+    return True

@@ -1,0 +1,30 @@
+"""The table of the disks that a migration creates. ``vm_migration`` itself is one of the tables of VMs."""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+CHANGES: Final = (
+    # The pool of each new disk, and the space that is booked for it there on the target. A migration that began at
+    # feature level 2 has no such rows: all its disks go into the pool in its own row, which books them.
+    SchemaChange(
+        1,
+        """
+CREATE TABLE vm_migration_disk (
+  vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
+  PRIMARY KEY (vm, n)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER migration_disk_booked AFTER INSERT ON vm_migration_disk BEGIN
+  INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER migration_disk_released AFTER DELETE ON vm_migration_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TRIGGER migration_disks_ended AFTER DELETE ON vm_migration BEGIN
+  DELETE FROM vm_migration_disk WHERE vm = old.vm;
+END;
+""",
+        level=3,
+    ),
+)

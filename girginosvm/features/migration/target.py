@@ -1,0 +1,237 @@
+"""The part of a migration on the node that gets the VM: it waits for what the VM needs, and listens for the source."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import HostError, Problem, Unavailable
+from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.vm_types import SnapshotFiles
+from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.context import NodeContext
+from girginosvm.features.migration.channel_process import ChannelProcess
+from girginosvm.features.migration.disks import new_disks, new_memory_paths
+from girginosvm.features.migration.outcome import (
+    CANCELLED,
+    end_migration,
+    host_shuts_down,
+    is_over,
+    propose_until_known,
+)
+from girginosvm.features.migration.records import Migration
+from girginosvm.features.migration.reports import ReportTargetReady, unresponsive_name
+from girginosvm.features.migration.serial_log_transfer import SerialLogReceiver
+from girginosvm.features.migration.snapshot_transfer import SnapshotReceiver, snapshot_files
+from girginosvm.features.migration.waits import (
+    CHECK_INTERVAL_S,
+    SILENCE_LIMIT_MIN,
+    StepReporter,
+    Stopwatch,
+    until_first_ends,
+)
+from girginosvm.features.replica.readiness import wait_until_ready
+from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.host_state import current_taps
+from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vm
+from girginosvm.features.vm.on_host.step_executor import StepExecutor
+from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.records import disks_of
+from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
+from girginosvm.state.reader import Reader
+
+# So many VMs arrive on a node at a time, and the others wait. Each needs a process and one of the 64 ports.
+MAX_ARRIVALS: Final = 16
+_IMAGE_LIMIT_MIN: Final = 60  # the node goes on fetching it, so a second attempt has less to wait for
+_NETWORK_LIMIT_MIN: Final = 2
+
+
+class Arrival:
+    """The migration of one VM to this node. ``places`` is shared by all of them, and has ``MAX_ARRIVALS``."""
+
+    def __init__(
+        self, context: NodeContext, step_executor: StepExecutor, places: asyncio.Semaphore, row: Migration
+    ) -> None:
+        self._context, self._step_executor, self._places = context, step_executor, places
+        self.row = row
+        self._waits_for: Message | None = None
+        self._prepared: DesiredVm | None = None
+
+    async def run(self) -> None:
+        """Receive the VM. The caller cancels this when the migration has ended; no file is created after that."""
+        await until_first_ends(self._receive(), self._watch_source())
+
+    async def resume(self) -> None:
+        """Resume the VM at once if the log has just given it to this node.
+
+        The VM's reconciler does the same, but it observes the whole host and defines the domain first. It remains
+        responsible: after a restart, after an error here, and for a guest that is no longer there.
+        """
+        host, node, vm = self._context.host, self._context.node, self._prepared
+        if vm is None:
+            return
+        if await self._context.read(lambda reader: desired_generation(reader, vm.id, node)) != self.row.generation + 1:
+            return
+        with contextlib.suppress(Problem):
+            may_write = not any(disk.is_replicated for disk in vm.disks) or any(
+                replica.vm == vm.id and replica.primary for replica in await host.replicas.observe()
+            )
+            domains = await host.domains.observe()
+            if may_write and any(domain.id == vm.id and domain.power is PowerState.PAUSED for domain in domains):
+                await host.domains.start(vm.id, generation=self.row.generation)
+                self._context.log.info("migration.resumed", vm=vm.name)
+
+    async def _receive(self) -> None:
+        try:
+            if self.row.state == "preparing":  # otherwise an earlier process has listened, and the source notices that
+                await self._wait_for_image_and_network()  # without a place, which another VM can use meanwhile
+                if self._places.locked():
+                    self._waits_for = message("step.migration-queued", node=self._context.node_name)
+                async with self._places, contextlib.AsyncExitStack() as listeners:
+                    await self._prepare(await self._wait_for_image_and_network(), listeners)
+                    await _until_cancelled()
+        except Problem as problem:
+            await end_migration(self._context, self.row, problem)
+        await _until_cancelled()
+
+    async def _watch_source(self) -> None:
+        """Show what the migration waits for, and end it if its source does not answer."""
+        context, row = self._context, self.row
+        steps, silence = StepReporter(context, row), Stopwatch(context)
+
+        def load(reader: Reader) -> tuple[str, bool]:
+            is_cancelled = reader.value("SELECT cancelled FROM vm_migration WHERE vm = ?", (row.vm,))
+            return unresponsive_name(reader, row.source), bool(is_cancelled)
+
+        while True:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            source, is_cancelled = await context.read(load)
+            await steps.show(message("step.node-away", node=source) if source else self._waits_for)
+            if (silence.minutes(source) >= SILENCE_LIMIT_MIN or is_cancelled) and source:
+                lost = Unavailable("node-unreachable", phrase("node {node} became unreachable", node=source))
+                await end_migration(context, row, CANCELLED if is_cancelled else lost)
+                await asyncio.sleep(60 * SILENCE_LIMIT_MIN)  # below feature level 3, the log may have ignored it
+
+    async def _wait_for_image_and_network(self) -> DesiredVm:
+        """Return the VM with its new disks when this node has all that it needs, or raise HostError."""
+        context, waiting = self._context, Stopwatch(self._context)
+        while True:
+            if context.host_shutdown.has_begun():
+                raise host_shuts_down(context)
+            vm = await context.read(self._load_vm)
+            image = next((disk.waiting_for for disk in vm.disks if disk.waiting_for), vm.iso_waiting_for)
+            self._waits_for = image or await self._missing_network(vm)
+            if self._waits_for is None:
+                return vm
+            limit_min = _IMAGE_LIMIT_MIN if image else _NETWORK_LIMIT_MIN
+            if waiting.minutes(limit_min) >= limit_min:
+                detail = phrase(
+                    "node {node} was not ready within {minutes} minutes: {reason}",
+                    node=context.node_name,
+                    minutes=limit_min,
+                    reason=await context.read(self._network_problem) or self._waits_for,
+                )
+                raise HostError("live-migration-failed", detail)
+            await asyncio.sleep(CHECK_INTERVAL_S)
+
+    def _load_vm(self, reader: Reader) -> DesiredVm:
+        """Return the VM with the disks that it gets here. Raises HostError if this node has failed to fetch an image.
+
+        A full copy of an image arrives as a whole, so such a disk does not need the image here.
+        """
+        context, row = self._context, self.row
+        if is_over(reader, row):
+            raise CANCELLED
+        vm, disks = desired_vm(reader, context, row.vm), []
+        images = [get_options(reader, row.vm).iso]
+        for stored, disk, new in zip(
+            disks_of(reader, row.vm), vm.disks, new_disks(reader, row, row.generation), strict=True
+        ):
+            is_whole = disk.full_copy or new.format == "raw"
+            images.append("" if is_whole else stored.image)
+            disks.append(
+                msgspec.structs.replace(
+                    disk,
+                    path=context.host_path(new.path),
+                    format=new.format,
+                    pool=context.host_path(new.pool_path),
+                    base="" if is_whole else disk.base,
+                    full_copy=False,
+                    waiting_for=None if is_whole else disk.waiting_for,
+                )
+            )
+        sql = "SELECT problem FROM image_copy WHERE image = ? AND node = ? AND state <> 'ready'"
+        for image in filter(None, images):
+            if reason := reader.value(sql, (image, context.node)):
+                detail = phrase("node {node} cannot get the image: {reason}", node=context.node_name, reason=reason)
+                raise HostError("image-fetch", detail)
+        return msgspec.structs.replace(vm, disks=tuple(disks))
+
+    async def _missing_network(self, vm: DesiredVm) -> Message | None:
+        """Return the bridge or filter that the VM would lack if it continued here, or None."""
+        host = self._context.host
+        try:
+            bridges = {bridge.name for bridge in await host.bridges.observe() if bridge.up}
+            taps = current_taps((vm,), await host.filter.observe())
+        except HostError as error:
+            return message("step.again", why=error.detail)
+        for nic in vm.nics:
+            if nic.bridge not in bridges:
+                return message("step.bridge", bridge=nic.bridge)
+            if nic.tap not in taps:
+                return message("step.guard", tap=nic.tap)
+        return None
+
+    def _network_problem(self, reader: Reader) -> str | None:
+        problem: str | None = reader.value(
+            "SELECT problem FROM network_problem p JOIN vm_nic USING (network) WHERE vm = ? AND p.node = ? "
+            "ORDER BY n LIMIT 1",
+            (self.row.vm, self._context.node),
+        )
+        return problem
+
+    async def _prepare(self, vm: DesiredVm, listeners: contextlib.AsyncExitStack) -> None:
+        """Create disks and seed, listen, and let the source begin."""
+        context, row = self._context, self.row
+        await context.host.migrations.prepare_target(self._step_executor.domain_spec(vm))
+        if any(disk.is_replicated for disk in vm.disks):
+            await wait_until_ready(context, vm.id)
+        else:
+            for disk in vm.disks:
+                await self._step_executor.run(vm, plans.EnsureVolume(disk))
+        await self._step_executor.run(vm, plans.EnsureSeed())
+        port = await self._listen(vm, listeners)
+        self._prepared, root = vm, str(context.settings.root)
+        await propose_until_known(
+            context, ReportTargetReady(vm=vm.id, node=context.node, generation=row.generation, port=port, root=root)
+        )
+
+    async def _listen(self, vm: DesiredVm, listeners: contextlib.AsyncExitStack) -> int:
+        """Listen for serial log, snapshots and libvirt until ``listeners`` is closed. Returns the port."""
+        context, row = self._context, self.row
+
+        def load(reader: Reader) -> SnapshotFiles:
+            paths = new_memory_paths(reader, row, row.generation).values()
+            return snapshot_files(reader, vm, map(context.host_path, paths))
+
+        sockets = context.host.migrations.sockets(vm.id, is_target=True)
+        log = SerialLogReceiver(sockets[LOG_SOCKET], context.serial_log_path(vm.id))
+        listeners.callback(log.close)
+        await log.start()
+        files: SnapshotFiles = await context.read(load)
+        if files.ids:
+            snapshots = SnapshotReceiver(sockets[SNAPSHOTS_SOCKET], context.host.snapshots, files)
+            listeners.push_async_callback(snapshots.close)
+            await snapshots.start()
+        channel = await ChannelProcess.start(context, peer=row.source, sockets=sockets, host=context.settings.bind)
+        listeners.push_async_callback(channel.stop)
+        return channel.port
+
+
+async def _until_cancelled() -> None:
+    await asyncio.Event().wait()

@@ -214,7 +214,9 @@ def _plan_protection(
             return ()
     if desired.is_protected or observed.fencing or observed.suspended:
         # The guest waits, so its writes come first. If they are suspended again meanwhile, the next round sees it.
-        return (EndProtection(observed.is_connected), ResumeWrites(), SetFencing(False))
+        # Then comes the lease, which may be about to end: changing DRBD's option takes seconds for hundreds of VMs.
+        lifts = (SetLease("request"),) if lease.spec is not None and lease.spec.role == "enforce" else ()
+        return (EndProtection(observed.is_connected), ResumeWrites(), *lifts, SetFencing(False))
     return ()
 
 

@@ -21,6 +21,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaDisk, ReplicaSpec
 from girginosvm.hypervisor.drbd import backing, config, kernel_module, status
+from girginosvm.hypervisor.drbd.shared_read import SharedRead
 from girginosvm.hypervisor.process import ProcessResult, read_lines, run, run_checked
 
 _RETRY_S: Final = 2.0
@@ -44,6 +45,9 @@ class DrbdReplicas:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
+        # Each read lists all resources, and the steps of all VMs begin together when the other node fails.
+        self._status = SharedRead(self._read_status)
+        self._observe = SharedRead(self._describe_all)
 
     async def problem(self) -> str:
         """See ``Replicas``."""
@@ -57,6 +61,9 @@ class DrbdReplicas:
 
     async def observe(self) -> tuple[ObservedReplica, ...]:
         """See ``Replicas``."""
+        return await self._observe()
+
+    async def _describe_all(self) -> tuple[ObservedReplica, ...]:
         resources = await self._status()
         ours = ((vm, self._applied(vm)) for vm in sorted(resources))
         return tuple(self._describe(applied, resources[vm]) for vm, applied in ours if applied is not None)
@@ -224,7 +231,7 @@ class DrbdReplicas:
         for disk in disks:
             await backing.detach(disk)
 
-    async def _status(self) -> dict[str, status.ResourceStatus]:
+    async def _read_status(self) -> dict[str, status.ResourceStatus]:
         """Return all resources of this host by name, also those of others."""
         if not kernel_module.loaded_version():
             return {}

@@ -19,6 +19,8 @@ from girginosvm.features.replica.plan import (
     Promote,
     Reconnect,
     Remove,
+    ResumeWrites,
+    SetFencing,
     SetLease,
     SkipFirstSync,
     plan,
@@ -125,3 +127,11 @@ def test_rebooted_node_continues_alone_unless_its_disk_has_missed_writes() -> No
     away = peer(connection="connecting", disk="unknown")
     assert steps(away, disk="consistent") == (EndProtection(False), Promote(True))
     assert steps(away, disk="consistent", was_detached=True) == steps(away, was_detached=True) == ()
+
+
+def test_lease_is_lifted_after_the_entry_and_before_the_slow_change_of_drbd() -> None:
+    desired = msgspec.structs.replace(DESIRED, wants_protection=True, is_protected=True)
+    observed = ObservedReplica(vm="v", primary=True, disk="up-to-date", peers=(IN_SYNC,), fencing=True)
+    old = ObservedLease(spec=msgspec.structs.replace(DESIRED.lease, role="enforce"), renewed_ms=NOW_MS - 8000)
+    expected = (EndProtection(True), ResumeWrites(), SetLease("request"), SetFencing(False))
+    assert plan(desired, observed, old, LocalState(applied=SPEC), NOW_MS) == expected

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from girginosvm.features.network.commands import AddNetwork
 from tests.support.member_records import FIRST, SECOND
 
 BETWEEN_NODES = ("drbd", "lease", "migration")
@@ -19,6 +20,12 @@ def _delay_entries(cluster):
     cluster.commit_delay_s = lambda command: cluster.random.choice((0.5, 2, 10, 30))
 
 
+def _kill_qemu(node):
+    for vm, record in list(node.state.section("domains").items()):
+        if record.get("live"):
+            node.domains.kill(vm, reason="crashed")
+
+
 def _on(node, fault):
     return lambda cluster: fault(getattr(cluster, node))
 
@@ -29,6 +36,7 @@ _NODE_FAULTS = {
     "raft-link": lambda node: _cut(node.id)(node.cluster),
     "agent-killed": lambda node: node.kill("agent"),
     "agent-hangs": lambda node: setattr(node, "agent_hangs", True),
+    "qemu-killed": _kill_qemu,
     "guard-killed": lambda node: node.kill("guard"),
     "libvirt-dead": lambda node: setattr(node.state, "broken", ("domains.", "migrations.")),
     # What one-way loss, a full disk below the log, a damaged log and an entry of a newer release mean for a node.
@@ -61,6 +69,11 @@ def repair(cluster):
         repair_node(node)
 
 
+def add_routed_network(cluster):
+    command = AddNetwork(name="public", bridge="br-public", kind="routed", cidr="203.0.113.0/26", firewall="open")
+    return cluster.run(command)["network"]
+
+
 async def check_recovery(cluster, vm, *, replicated=True):
     """After the repair, and without a user, the VM runs where the log has it, writes, and is protected again."""
 
@@ -70,6 +83,7 @@ async def check_recovery(cluster, vm, *, replicated=True):
             running == [cluster.value("SELECT node FROM vm WHERE id = ?", vm)]
             and cluster.acknowledged[vm] > before
             and cluster.is_idle()
+            and all(node.domain(vm) or not node.answered_addresses() for node in cluster.nodes)
             and (not replicated or cluster.is_protected(vm))
             and not any(copy.two_primaries for copy in cluster.links[vm].read().copies.values())
         )

@@ -21,7 +21,6 @@ from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.membership.votes import ReportVoters
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
-from girginosvm.features.vm.desired_state import tap_name
 from tests.simulation.failover.simulated_drivers import MemoryLink, NoEffect
 from tests.simulation.failover.simulated_node import SimulatedNode
 from tests.simulation.failover.virtual_loop import VirtualLoop
@@ -117,8 +116,11 @@ class SimulatedCluster:
         return next(iter(rows[0].values())) if rows else None
 
     def answering(self, vm):
-        """The nodes that answer for the VM's address."""
-        return [node for node in self.nodes if node.domain(vm) and node.frame_filter.passes_frames(tap_name(vm, 0))]
+        """The nodes on which the VM's guest reaches the network, through any of its interfaces."""
+        return [node for node in self.nodes if node.open_taps(vm)]
+
+    def addresses(self, vm):
+        return {row["address"] for row in self.engine.rows("SELECT address FROM vm_nic WHERE vm = ?", vm)}
 
     def is_protected(self, vm):
         return self.value("SELECT protected FROM replica_set WHERE vm = ?", vm)
@@ -181,11 +183,17 @@ class SimulatedCluster:
         for node in reached:
             node.catch_up()
 
+    def _has_two_proxies(self, vm):
+        """Whether both hosts answer for a routed address. The source of a migration does, until its agent can act."""
+        both = self.first.answered_addresses() & self.second.answered_addresses()
+        reasons = [node.state.section("domains").get(vm, {}).get("reason") for node in self.nodes]
+        return bool(both and both & self.addresses(vm)) and "migrated" not in reasons
+
     def _run_guests(self):
         """Check the promises. A write is acknowledged when a guest that has its network has completed it."""
         for vm, last in self.acknowledged.items():
             nodes = self.answering(vm)
-            if len(nodes) > 1:
+            if len(nodes) > 1 or self._has_two_proxies(vm):
                 self.violation = self.violation or f"two hosts answer at {self.now_s:.2f}"
             for node in nodes:
                 path = node.domain(vm)["live"]["disks"][0]["path"]

@@ -10,8 +10,10 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold
+from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.ipam.announcements import AnnounceVm
 from girginosvm.features.migration.commands import MigrateVm
-from tests.simulation.failover.faults import FAULTS, check_recovery, isolate, repair, repair_node
+from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair, repair_node
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
 from tests.support.node_records import add_node
@@ -21,10 +23,18 @@ SEEDS = int(os.environ.get("SEEDS", "30"))
 PROCEDURES = ("failover", "replicated-migration", "migration")
 
 
+async def create_vm_with_two_interfaces(cluster, *, replicated=True):
+    """Return the VM and the routed network of its second interface."""
+    network, vm = add_routed_network(cluster), await cluster.create_vm(replicated=replicated)
+    cluster.run(AddInterface(vm=vm, network=network))
+    await cluster.wait_until(lambda: cluster.is_idle() and len(cluster.first.open_taps(vm)) == 2)
+    return vm, network
+
+
 async def interrupt(procedure, fault, step, cluster):
     """Cause the fault after a step. Returns the number of steps."""
     replicated = procedure != "migration"
-    vm = await cluster.create_vm(replicated=replicated)
+    vm, _ = await create_vm_with_two_interfaces(cluster, replicated=replicated)
     await cluster.run_for(1)
     cluster.steps.clear()
     cluster.on_step = lambda: len(cluster.steps) == step and FAULTS[fault](cluster)
@@ -67,15 +77,17 @@ def test_each_fault_after_each_step_keeps_promises(procedure, fault):
 
 
 async def cause_random_faults(cluster):
-    vm, random = await cluster.create_vm(), cluster.random
+    (vm, network), random = await create_vm_with_two_interfaces(cluster), cluster.random
+    requests = (
+        *(MigrateVm(vm=vm), MigrateVm(vm=vm), ArmHa(), ArmHa(), DisarmHa(), EndHold(vm=vm)),
+        *(AddInterface(vm=vm, network=network), RemoveInterface(vm=vm, number=1), AnnounceVm(vm=vm)),
+    )
 
     def send_request():
         for node in filter(cluster.reaches_leader, cluster.nodes):
             add_node(cluster.engine, node.id)  # its heartbeat
         with contextlib.suppress(Problem):
-            cluster.run(
-                random.choice((MigrateVm(vm=vm), MigrateVm(vm=vm), ArmHa(), ArmHa(), DisarmHa(), EndHold(vm=vm)))
-            )
+            cluster.run(random.choice(requests))
 
     actions = {
         **{name: partial(fault, cluster) for name, fault in FAULTS.items()},
@@ -85,7 +97,7 @@ async def cause_random_faults(cluster):
         "repair-witness": lambda: setattr(cluster, "witness_is_on", True),
         "request": send_request,
     }
-    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 8]
+    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12]
     for name in random.choices(list(actions), weights, k=25):
         cluster.steps.append(f"{cluster.now_s:.2f} {name}")
         actions[name]()

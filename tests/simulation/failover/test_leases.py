@@ -10,19 +10,13 @@ from girginosvm.daemon.guest_shutdown import wait_for_end_of_grants
 from girginosvm.features.hardware.interfaces import AddInterface
 from girginosvm.features.ipam.announcements import AnnounceVm
 from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
-from tests.simulation.failover.faults import FAULTS, check_recovery, isolate
+from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import FIRST, SECOND
 
 ADDRESS = "203.0.113.10"
-
-
-def add_routed_network(cluster):
-    command = AddNetwork(name="public", bridge="br-public", kind="routed", cidr="203.0.113.8/29", firewall="open")
-    return cluster.run(command)["network"]
 
 
 def answers_arp(cluster):
@@ -69,7 +63,8 @@ def test_host_answers_again_after_a_boot_when_the_vm_is_still_its_own():
         cluster.first.lose_power()
         await cluster.run_for(1)
         await check_recovery(cluster, vm)
-        assert answers_arp(cluster) == [cluster.answering(vm) == [node] for node in cluster.nodes]
+        await cluster.run_for(1)
+        assert answers_arp(cluster) == [True, False]
 
     simulate(scenario)
 

@@ -25,6 +25,7 @@ from girginosvm.core.host.host_types import (
     VolumeSpec,
 )
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
+from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.host.tuning_types import HostCapabilities
@@ -142,14 +143,20 @@ class Migrations(Protocol):
 
 
 class Volumes(Protocol):
-    """Disks in pools: files in directories, or logical volumes. ``core/pool_paths`` has the paths of both."""
+    """Disks in pools: files in directories, or logical volumes. ``core/pool_paths`` has the paths of both.
 
-    async def ensure_pool(self, path: str) -> None:
+    The host recognizes each pool that it has used. While one is not mounted, or another one is in its place, all calls
+    but ``facts`` raise HostError ``pool-unavailable``. So a volume that is not found does not exist.
+    """
+
+    async def ensure_pool(self, path: str, history: PoolHistory | None = None) -> None:
         """Create the directory with the owner and mode that QEMU needs. An empty one, or a pool, stays as it is. Raises
         HostError ``pool-unsuitable`` for any other directory and does not change it.
 
         Volume groups and thin pools are never created. Raises HostError ``volume-group-missing`` or
-        ``thin-pool-missing``."""
+        ``thin-pool-missing``.
+
+        ``history`` identifies a pool that an earlier release has used, or accepts another one in its place."""
         ...
 
     async def facts(self, path: str) -> PoolFacts:

@@ -144,17 +144,17 @@ def unmounted(lab: Lab, pool: str, directory: Path) -> Iterator[None]:
         lab.h1.run("mount", "--move", str(aside), str(directory))
 
 
-@pytest.mark.xfail(reason="a file that is not found counts as deleted", raises=AssertionError)
 def test_purge_while_the_pool_is_not_mounted_deletes_the_disk_in_the_end(lab: Lab) -> None:
     directory = lab.add_pool("purged", 4 * GIB)
     vm = lab.create("web", pool="purged", start=False)
     with unmounted(lab, "purged", directory):
         answer = lab.request(f"/v1/vms/{vm}", "DELETE", purge=True)
-        within(10, lambda: lab.operation(answer)["state"] != "running")  # it may wait for the mount
-    assert lab.end(answer)["state"] == "failed" or not lab.files(lab.h1, directory, vm), "the disk is in no list"
+        assert lab.end(answer)["problem"]["code"] == "pool-unavailable"
+        assert not lab.h1.run("ls", "-A", str(directory)).stdout
+    wait_until(lambda: not lab.api.call("GET", "/v1/vms")["items"], 120, "the deletion")
+    assert not lab.files(lab.h1, directory, vm)
 
 
-@pytest.mark.xfail(reason="an empty mount point counts as a healthy pool, and gets the disk", raises=AssertionError)
 def test_vm_keeps_its_disk_when_it_is_migrated_to_a_pool_that_is_not_mounted(lab: Lab) -> None:
     directory = lab.add_pool("data", 4 * GIB)
     vm = lab.create("web", node="h2", pool="data")
@@ -185,7 +185,6 @@ def test_failed_move_frees_the_file_system_that_it_has_filled(lab: Lab) -> None:
     assert is_deleted, str(facts)
 
 
-@pytest.mark.xfail(reason="every disk file in a pool counts as booked space", raises=AssertionError)
 def test_space_of_a_forgotten_disk_is_not_offered_to_new_disks(lab: Lab) -> None:
     directory = lab.add_pool("small", 5 * GIB // 4)
     vm = lab.create("old", pool="small", start=False)

@@ -229,9 +229,12 @@ CREATE TABLE "pool" (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, path TEXT NOT NULL,
   reserve_percent INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE pool_acceptance (
+  pool TEXT PRIMARY KEY, node TEXT NOT NULL, created_index INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_found (
   pool TEXT NOT NULL, node TEXT NOT NULL, capacity_bytes INTEGER NOT NULL, free_bytes INTEGER NOT NULL,
-  allocated_bytes INTEGER NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, filesystem TEXT NOT NULL DEFAULT '', PRIMARY KEY (pool, node)
+  allocated_bytes INTEGER NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, filesystem TEXT NOT NULL DEFAULT '', problem_code TEXT NOT NULL DEFAULT '', PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (

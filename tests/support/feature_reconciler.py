@@ -62,6 +62,10 @@ class ReconcilerHarness:
         self._controllers: list[Controller] = []
         # Called after each report.
         self.on_report: Callable[[], None] = lambda: None
+        reported = engine.rows("SELECT path FROM pool JOIN pool_found f ON f.pool = pool.id WHERE node = ?", node)
+        with self.host.state.edit("pools") as pools:  # the host has the directories that its node has reported
+            for path in (row["path"] for row in reported if not row["path"].startswith("/dev/")):
+                pools.setdefault(self.context.host_path(path), True)
 
     @asynccontextmanager
     async def run_reconcilers(self, *reconcilers: Reconciler) -> AsyncIterator[None]:

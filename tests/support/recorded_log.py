@@ -44,6 +44,7 @@ from girginosvm.features.node.commands import (
     UncordonNode,
 )
 from girginosvm.features.operation.commands import FailOperation
+from girginosvm.features.storage.acceptance import AcceptPool, ReportAcceptance
 from girginosvm.features.storage.commands import (
     AddPool,
     DeleteDisk,
@@ -137,6 +138,13 @@ def record_storage(log: LogRecorder) -> None:
     for name, problem in (("default", ""), ("fast", "read-only file system"), ("fast", ""), ("thin", "")):
         log.run(_report_pool(log, name, problem=problem))
     log.expect_refusal("not-your-row", _report_pool(log, "fast"), node="n2")
+    accept = AcceptPool(pool=log.id("pool", "spare"), node=NODE)
+    log.expect_refusal("pool-healthy", accept)
+    log.run(_report_pool(log, "spare", problem="/srv/spare is not mounted", problem_code="pool-unavailable"))
+    log.run(accept, actor=ADA)
+    request = log.engine.rows("SELECT created_index FROM pool_acceptance")[0]["created_index"]
+    log.run(ReportAcceptance(pool=accept.pool, node=NODE, request=request))
+    log.run(accept)
     log.run(RemovePool(pool=log.id("pool", "spare")), actor=ADA)
     log.expect_refusal("pool-missing", RemovePool(pool="none"))
 

@@ -1,6 +1,7 @@
 // Turkish: details and hints of errors, by the English template that the server gives to `phrase`.
 export default {
   // Kinds of objects, for the placeholder {resource}.
+  "cannot accept storage pool {pool} now: node {node} is unreachable": "{pool} depolama havuzu şu anda kabul edilemiyor: {node} düğümüne erişilemiyor",
   "resource.VM": "sanal makine",
   "resource.disk": "disk",
   "resource.group": "güvenlik grubu",
@@ -20,6 +21,9 @@ export default {
   // core
   "only nodes have it": "bu yetki yalnızca düğümlerde bulunur",
   "it requires the role {role}": "{role} rolü gerekir",
+  "storage pool {pool} has no problem on node {node}": "{pool} depolama havuzunun {node} düğümünde bir sorunu yok",
+  "the VM is deleted when its storage pool is back: {reason}": "sanal makine, depolama havuzu geri geldiğinde silinecek: {reason}",
+  "the storage pool was removed": "depolama havuzu kaldırıldı",
   "{actor} (role {role}) does not have the permission {permission}; {required}": "{actor} (rolü: {role}) {permission} yetkisine sahip değil; {required}",
   "{summary} with these values": "bu değerlerle {summary}",
   "{subject} requires feature level {required_level}, but the cluster has level {level}": "{subject} için özellik düzeyi {required_level} gerekir, ancak kümenin düzeyi {level}",

@@ -120,6 +120,29 @@ export function removePool(pool, onDone) {
   });
 }
 
+/** Give up the old disk of a pool on a node, and use the one that is there now. */
+export function acceptPool(pool, node) {
+  const path = `/v1/pools/${encodeURIComponent(pool.id)}/accept`;
+  const values = { name: pool.name, node };
+  confirm({
+    title: t("pool.accept.title", values),
+    name: pool.name,
+    danger: true,
+    button: t("pool.accept.do"),
+    equivalent: {
+      method: "POST",
+      path,
+      body: { node },
+      line: `girginosvm storage pool accept ${pool.name} --node ${node}`,
+    },
+    body: [h("p", {}, t("pool.accept.say"))],
+    async action() {
+      const answer = await send("POST", path, { node });
+      operationToast(answer?.operation, t("said.pool.accepts", values));
+    },
+  });
+}
+
 /** Delete the file of a retained disk from its node. */
 export function deleteDisk(disk) {
   confirmRemoval({

@@ -21,7 +21,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "arpguard status": ("bridge", "ip", "macs", "blocked"),
     "ipam history": ("address", "vm", "project", "since", "until", "network", "mac", "external_id", "vm_id"),
     "ipam reservations": ("address", "network", "mac", "note", "since"),
-    "storage pool list": ("name", "kind", "path", "capacity_bytes", "free_bytes", "reserved_bytes", "id"),
+    "storage pool list": ("name", "kind", "path", "capacity_bytes", "free_bytes", "reserved_bytes", "problem", "id"),
     "node list": (
         "name",
         "state",
@@ -39,7 +39,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "operation list": ("id", "kind", "subject_name", "node", "state", "step", "created_at", "problem"),
     "event list": ("at", "kind", "text", "actor", "actor_kind", "node", "why"),
     "ipam leases": ("address", "mac", "network", "vm", "since", "vm_id"),
-    "storage disk list": ("path", "vm", "node", "pool", "size_gb", "image", "since", "id"),
+    "storage disk list": ("path", "vm", "node", "pool", "size_gb", "image", "since", "problem", "id"),
     "token list": ("name", "role", "state", "created_by", "created_at", "expires_at", "id"),
     "installation list": ("address", "state", "node", "actor", "started_at", "id"),
     "membership token list": ("id", "state", "created_by", "created_at", "expires_at", "used_by"),

@@ -37,6 +37,7 @@ from girginosvm.features.image.reconciler import ImageReconciler
 from girginosvm.features.membership.service import membership_of
 from girginosvm.features.node.service import addresses
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.storage.local_pools import identify_pools
 from girginosvm.http.app import create_app
 from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 from girginosvm.http.events import EventHub
@@ -166,6 +167,8 @@ class Agent:
         import_path = self._config.path("raft", "bring")
         certificates = await self._start_api(components, hub) if has_peers else None
         starts_vms_early = has_peers and not self._config.witness and not import_path.exists()
+        if not self._config.witness:
+            await identify_pools(context)
         if starts_vms_early:
             self._start_vm_reconcilers(context, group)
         await components.bootstrap.run("" if fingerprint else keyring.fingerprint)

@@ -2,10 +2,10 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Block, Delete, Holding
+from girginosvm.core.holdings import Block, Call, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.storage import commands, queries, responses, schema
+from girginosvm.features.storage import acceptance, commands, queries, responses, schema
 
 _RETAINED_DISKS_HINT: Final = phrase("girginosvm storage disk list shows them; storage disk delete deletes one")
 
@@ -30,10 +30,13 @@ MANIFEST: Final = Feature(
         commands.AddPool,
         commands.RemovePool,
         commands.ReportPool,
+        acceptance.AcceptPool,
+        acceptance.ReportAcceptance,
     ),
     schema=schema.CHANGES,
     holdings=(
         Holding("pool_found", node=Delete(), pool=Delete()),
+        Holding("pool_acceptance", node=Delete(), pool=Call(acceptance.cancel_acceptance, level=3)),
         Holding("pool_load", node=Delete(), pool=Delete(level=3)),
         Holding(
             "disk_kept",
@@ -54,6 +57,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     event_messages={
         "disk.delete-asked": "deletion of {name} was requested",
+        "pool.accept-asked": "the replaced disk of storage pool {name} was accepted",
         "pool.added": "storage pool {name} was created at {path}",
         "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
         "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",

@@ -6,6 +6,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.host import pool_paths
+from girginosvm.core.host.pool_types import POOL_AWAY_CODES
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
@@ -216,8 +217,8 @@ def _describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:
     examples=("girginosvm storage disk delete /var/lib/girginosvm/storage/ID-0.qcow2",),
 )
 class DeleteDisk(Command, frozen=True, kw_only=True):
-    """The data cannot be restored. If the node that has the disk is unreachable, the disk is deleted when the node is
-    back."""
+    """The data cannot be restored. If the node that has the disk is unreachable, or its pool is not mounted, the disk
+    is deleted when that is back."""
 
     disk: Annotated[str, field("Retained disk, by ID or path.", resource="disk", max_length=400)]
 
@@ -302,10 +303,11 @@ class ImportDisk(Command, frozen=True, kw_only=True):
     summary="Report whether a node has deleted a retained disk",
     audit="report the deletion of disk {disk}",
     response=dict[str, str],
-    levels=(2,),
+    levels=(2, 3),
 )
 class ReportDisk(Command, frozen=True, kw_only=True):
-    """After an error the disk stays in the list of retained disks."""
+    """After an error the disk stays in the list of retained disks. If its pool is not available, the node deletes it
+    when the pool is back."""
 
     disk: Annotated[str, field("ID of the disk.", max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -318,7 +320,8 @@ class ReportDisk(Command, frozen=True, kw_only=True):
         if row is None or row.node != self.node or not row.deleting:
             return {"disk": self.disk}
         if self.problem_code:
-            tx.execute("UPDATE disk_kept SET deleting = 0 WHERE id = ?", (self.disk,))
+            continues = tx.version > 1 and self.problem_code in POOL_AWAY_CODES
+            tx.execute("UPDATE disk_kept SET deleting = ? WHERE id = ?", (int(continues), self.disk))
         else:
             tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
             tx.event("disk.deleted", "disk", self.disk, event_text("disk.deleted", path=row.path, name=row.vm_name))
@@ -332,6 +335,7 @@ class ReportDisk(Command, frozen=True, kw_only=True):
     summary="Report the free space of a storage pool on a node",
     audit="report storage pool {pool}",
     response=dict[str, str],
+    levels=(1, 3),
 )
 class ReportPool(Command, frozen=True, kw_only=True):
     """Replaces the node's last report about this pool."""
@@ -340,10 +344,11 @@ class ReportPool(Command, frozen=True, kw_only=True):
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     capacity_bytes: Annotated[int, field("Size of its file system, volume group or thin pool, in bytes.", ge=0)]
     free_bytes: Annotated[int, field("Free space there, in bytes.", ge=0)]
-    allocated_bytes: Annotated[int, field("Space that the disks in the pool occupy, in bytes.", ge=0)]
+    allocated_bytes: Annotated[int, field("Space that the booked disks in the pool occupy, in bytes.", ge=0)]
     problem: Annotated[str, field("Why the pool cannot be used; empty: it can.", max_length=500)] = ""
     filesystem: Annotated[str, field("ID of that place. Pools with the same one share its space.", max_length=64)] = ""
     sequence: ReportNumber = 0
+    problem_code: Annotated[str, field("Error code of the problem, if it has one.", max_length=64, since=2)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -351,7 +356,8 @@ class ReportPool(Command, frozen=True, kw_only=True):
             return {"pool": self.pool}
         nodes.reject_stale_report(tx, self.node, f"pool {self.pool}", self.sequence)
         tx.execute(
-            "INSERT OR REPLACE INTO pool_found VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
+            "INSERT OR REPLACE INTO pool_found (pool, node, capacity_bytes, free_bytes, allocated_bytes, problem, "
+            "at_ms, filesystem) VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
             (
                 self.pool,
                 self.node,
@@ -363,4 +369,7 @@ class ReportPool(Command, frozen=True, kw_only=True):
                 self.filesystem,
             ),
         )
+        if self.problem_code:
+            sql = "UPDATE pool_found SET problem_code = ? WHERE pool = ? AND node = ?"
+            tx.execute(sql, (self.problem_code, self.pool, self.node))
         return {"pool": self.pool}

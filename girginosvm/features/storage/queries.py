@@ -44,6 +44,7 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
     free_bytes: int
     booked_bytes: int
     problem: str
+    problem_code: str = ""
 
 
 def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
@@ -64,6 +65,7 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
                 free_bytes=row.free_bytes,
                 booked_bytes=row.booked_bytes,
                 problem=row.problem,
+                problem_code=row.problem_code,
             )
         )
     return by_pool
@@ -95,7 +97,8 @@ def to_response(row: _ListedPool, nodes: list[PoolOnNode], available: dict[str, 
 
 
 _RETAINED: Final = """
-SELECT d.*, pool.name AS pool_name, ifnull(image.name, '') AS image_name, ifnull(node.name, d.node) AS node_name
+SELECT d.*, pool.name AS pool_name, ifnull(image.name, '') AS image_name, ifnull(node.name, d.node) AS node_name,
+  ifnull((SELECT problem FROM pool_found f WHERE f.pool = d.pool AND f.node = d.node), '') AS problem
 FROM disk_kept d
 LEFT JOIN pool ON pool.id = d.pool LEFT JOIN image ON image.id = d.image LEFT JOIN node ON node.id = d.node"""
 
@@ -106,6 +109,7 @@ class _ListedDisk(records.RetainedDisk, frozen=True, kw_only=True):
     pool_name: str | None
     image_name: str
     node_name: str
+    problem: str
 
 
 def find_disk_id(reader: Reader, text: str) -> str | None:
@@ -173,6 +177,7 @@ class ListDisks(ListQuery, frozen=True, kw_only=True):
                 node=row.node_name,
                 since=rfc3339(row.retained_at_ms),
                 state="deleting" if row.deleting else "retained",
+                problem=row.problem,
             )
             for row in rows
         ]

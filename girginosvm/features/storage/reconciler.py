@@ -4,34 +4,33 @@ from __future__ import annotations
 
 import os
 from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
+from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory
+from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
+from girginosvm.features.storage.acceptance import ReportAcceptance
+from girginosvm.features.storage.bookings import Bookings, load_bookings
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
-from girginosvm.features.storage.records import (
-    RetainedDisk,
-)
+from girginosvm.features.storage.local_pools import LocalPool, load_pools
+from girginosvm.features.storage.records import RetainedDisk
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Record
 
 # Free space changes all the time. Smaller changes are not worth a log entry.
-_REPORT_STEP_BYTES = 256 * 1024 * 1024
-_RETRY_S = 1.0
+_REPORT_STEP_BYTES: Final = 256 * MIB
+_RETRY_S: Final = 1.0
+# A pool that is not mounted is checked at this interval.
+_AWAY_RETRY_S: Final = 5.0
 
 
-class _LocalPool(Record, frozen=True, kw_only=True):
-    """A pool with this node's last report on it. The fields of the report are None before the first one."""
-
-    id: str
-    path: str
-    capacity_bytes: int | None
-    free_bytes: int | None
-    allocated_bytes: int | None
-    problem: str | None
-    filesystem: str | None
+def _is_awaited(reader: Reader, disk: str) -> bool:
+    return bool(reader.one("SELECT 1 FROM operation WHERE subject_id = ? AND state = 'running' LIMIT 1", (disk,)))
 
 
 def _is_outdated(reader: Reader, domain: ObservedDomain) -> bool:
@@ -42,35 +41,44 @@ class StorageReconciler:
     """Creates the pools' directories, removes what a crash has left in them, and reports their space."""
 
     name = "storage"
-    watched_tables = ("pool", "disk_kept")
+    watched_tables = ("pool", "pool_acceptance", "disk_kept", "vm_disk", "vm_migration", "replica", "snapshot")
     resync_s = 20.0
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._cleaned: set[str] = set()
+        self._last_pools: set[str] | None = None  # the IDs of the pools in the last round
+        self._last_bookings: Bookings | None = None
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round: first every pool, then the disks to delete."""
-        rows: list[_LocalPool] = await self._context.read(
-            lambda reader: reader.load(
-                _LocalPool,
-                "SELECT pool.id, pool.path, f.capacity_bytes, f.free_bytes, f.allocated_bytes, f.problem, "
-                "f.filesystem FROM pool LEFT JOIN pool_found f ON f.pool = pool.id AND f.node = ? "
-                "ORDER BY pool.created_index, pool.id",
-                (self._context.node,),
-            )
+        pools, bookings = await self._context.read(
+            lambda reader: (load_pools(reader, self._context), load_bookings(reader, self._context))
         )
-        counted: set[str] = set()
-        for row in rows:
-            await self._check_pool(row, counts_volumes=row.path not in counted)
-            counted.add(row.path)
-        return None if await self._delete_disks() else _RETRY_S
+        paths: set[str] = set()
+        codes: set[str] = set()
+        for pool, history in pools:
+            is_first = pool.path not in paths  # pools that share a directory count its volumes once
+            paths.add(pool.path)
+            # A pool that was added a moment ago is what is at its path now, even if a removed one was there before.
+            is_added = is_first and self._last_pools is not None and pool.id not in self._last_pools
+            is_accepted = pool.acceptance is not None or (is_added and not history.disks)
+            report = await self._observe(
+                pool, replace(history, is_accepted=is_accepted), bookings if is_first else None
+            )
+            await self._report(pool, report, is_exact=bookings != self._last_bookings)
+            codes.add(report.problem_code)
+        self._last_pools, self._last_bookings = {pool.id for pool, _ in pools}, bookings
+        if not await self._delete_disks():
+            return _RETRY_S
+        return _AWAY_RETRY_S if "pool-unavailable" in codes else None
 
     async def _delete_disks(self) -> bool:
         """Delete the disks that users have asked to delete, and return whether none has to be tried again.
 
         A disk that an unmanaged VM uses by now, for example after `virt-install --import`, is not deleted. A disk that
-        was taken from a managed VM waits until the domain of that VM is defined without it.
+        was taken from a managed VM waits until the domain of that VM is defined without it. One whose pool
+        is not mounted waits for the pool.
         """
 
         def disks_to_delete(reader: Reader) -> list[RetainedDisk]:
@@ -105,6 +113,12 @@ class StorageReconciler:
                     await self._context.host.volumes.remove(path)
                 except HostError as error:
                     problem = error
+            if (
+                problem
+                and problem.code in POOL_AWAY_CODES
+                and not await self._context.read(partial(_is_awaited, disk=row.id))
+            ):
+                continue
             await self._context.propose(
                 ReportDisk(
                     disk=row.id,
@@ -115,37 +129,52 @@ class StorageReconciler:
             )
         return is_done
 
-    async def _check_pool(self, row: _LocalPool, *, counts_volumes: bool) -> None:
-        """Check and report one pool. Its volumes are counted only if ``counts_volumes``, so that pools which share a
-        directory count them once."""
+    async def _observe(self, pool: LocalPool, history: PoolHistory, bookings: Bookings | None) -> ReportPool:
+        """Create or recognize one pool, and return the report on it. Without ``bookings`` no volumes are counted."""
         volumes = self._context.host.volumes
-        path = self._context.host_path(row.path)
-        allocated = 0
+        path = self._context.host_path(pool.path)
+        allocated, code = 0, ""
         try:
-            await volumes.ensure_pool(path)
+            await volumes.ensure_pool(path, history)
             if path not in self._cleaned:
                 for leftover in await volumes.remove_leftovers(path):
                     self._context.log.info("storage.leftover-deleted", path=leftover)
                 self._cleaned.add(path)
+            # Volumes are measured first, so that what a guest writes in between does not count as free.
+            allocated = bookings.occupied_bytes(await volumes.observe(path)) if bookings else 0
             facts = await volumes.facts(path)
-            allocated = sum(volume.allocated_bytes for volume in await volumes.observe(path)) if counts_volumes else 0
         except HostError as error:
-            facts = PoolFacts(path, 0, 0, error.detail)
-        space_changed = (
-            max(abs(facts.free_bytes - (row.free_bytes or 0)), abs(allocated - (row.allocated_bytes or 0)))
-            >= _REPORT_STEP_BYTES
+            facts, code = PoolFacts(path, 0, 0, error.detail), error.code
+            self._cleaned.discard(path)  # a copy that was cut off may have left a file
+        return ReportPool(
+            pool=pool.id,
+            node=self._context.node,
+            capacity_bytes=facts.capacity_bytes,
+            free_bytes=facts.free_bytes,
+            allocated_bytes=allocated,
+            problem=facts.problem[:500],
+            problem_code=code,
+            filesystem=facts.filesystem,
         )
-        reported = (row.capacity_bytes, row.problem, row.filesystem)
-        facts_changed = reported != (facts.capacity_bytes, facts.problem, facts.filesystem)
-        if space_changed or facts_changed:
+
+    async def _report(self, pool: LocalPool, report: ReportPool, *, is_exact: bool) -> None:
+        """Send a report that has news, and end an acceptance. ``is_exact``: bookings have changed, so even a little
+        space may no longer belong to a booked disk."""
+        growth = report.allocated_bytes - (pool.allocated_bytes or 0)
+        space_changed = max(abs(report.free_bytes - (pool.free_bytes or 0)), abs(growth)) >= _REPORT_STEP_BYTES
+        facts = (report.capacity_bytes, report.problem, report.filesystem)
+        facts_changed = facts != (pool.capacity_bytes, pool.problem, pool.filesystem)
+        code_changed = pool.problem_code not in (None, report.problem_code)  # lower feature levels have no code
+        if space_changed or facts_changed or code_changed or (is_exact and growth < 0):
+            await self._context.propose(report)
+        if pool.acceptance is not None:
+            code = "" if report.problem_code == "volume-group-missing" else report.problem_code
             await self._context.propose(
-                ReportPool(
-                    pool=row.id,
+                ReportAcceptance(
+                    pool=pool.id,
                     node=self._context.node,
-                    capacity_bytes=facts.capacity_bytes,
-                    free_bytes=facts.free_bytes,
-                    allocated_bytes=allocated,
-                    problem=facts.problem[:500],
-                    filesystem=facts.filesystem,
+                    request=pool.acceptance,
+                    problem_code=code,
+                    problem=report.problem if code else "",
                 )
             )

@@ -4,13 +4,15 @@ import msgspec
 
 
 class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
-    """A storage pool on one node. ``booked_bytes``: provisioned to disks."""
+    """A storage pool on one node. ``booked_bytes``: provisioned to disks. ``problem_code`` is pool-unavailable if the
+    pool is not mounted, or its disk was replaced."""
 
     node: str
     capacity_bytes: int
     free_bytes: int
     booked_bytes: int
     problem: str
+    problem_code: str = ""
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,7 +49,8 @@ class Pools(msgspec.Struct, frozen=True):
 
 class RetainedDisk(msgspec.Struct, frozen=True, kw_only=True):
     """A disk that was kept when its VM was deleted. ``image``: the image that it is a linked clone of. ``node``: where
-    its file is, at ``path``. ``state``: retained or deleting."""
+    its file is, at ``path``. ``state``: retained or deleting. ``problem``: that of its pool on that node, for which a
+    deletion may wait."""
 
     id: str
     path: str
@@ -58,6 +61,7 @@ class RetainedDisk(msgspec.Struct, frozen=True, kw_only=True):
     node: str
     since: str
     state: str
+    problem: str = ""
 
 
 class RetainedDisks(msgspec.Struct, frozen=True):

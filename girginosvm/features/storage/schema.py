@@ -91,4 +91,15 @@ END;
     ),
     # Marks retained disks that their node has to delete.
     SchemaChange(7, "ALTER TABLE disk_kept ADD COLUMN deleting INTEGER NOT NULL DEFAULT 0;\n", level=2),
+    # pool_acceptance has the node that is to accept the replaced disk of a pool.
+    SchemaChange(
+        8,
+        """
+ALTER TABLE pool_found ADD COLUMN problem_code TEXT NOT NULL DEFAULT '';
+CREATE TABLE pool_acceptance (
+  pool TEXT PRIMARY KEY, node TEXT NOT NULL, created_index INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

@@ -46,8 +46,8 @@ def pool_capacity(db: Database, pool: str) -> PoolCapacity:
     """Return the space that can still be provisioned in a pool, by node. Raises NotFound ``pool-missing``.
 
     Disks count with their full size although they start small, so that no pool is ever filled beyond its reserve:
-    ``available = free + allocated by disks - provisioned to disks - reserve``, over all pools of the node that share
-    the file system.
+    ``available = free + occupied by booked disks - provisioned to disks - reserve``, over all pools of the node that
+    share the file system.
     """
     pool_row = get_pool(db, pool)
     rows = db.load(

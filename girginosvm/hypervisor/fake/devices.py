@@ -12,72 +12,82 @@ from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpe
 from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.hypervisor.fake.pools import FakePlaces, is_hidden
 from girginosvm.hypervisor.fake.state import FakeHostState
-from girginosvm.hypervisor.storage import lvm
+from girginosvm.hypervisor.storage.known_pools import KnownPools
 
 _CAPACITY = 1000 * GIB
-_VOLUME_GROUPS = {"vg0": ["tp0"]}
 _EXTENT = 4 * MIB
 _USES = HostNetworkUsage(("eth0", "lo"), (HostNetwork("198.51.100.0/24", "eth0", "198.51.100.10"),))
 
 
 class FakeVolumes:
-    """Volumes are in the section ``volumes``: path -> size. ``volume_groups`` has the thin pools of each volume group,
-    and ``thin_volumes`` the path of the thin pool by that of a volume. Tests can write the first one."""
+    """Volumes are in the section ``volumes``: path -> size. ``thin_volumes`` has the path of the thin pool by that of a
+    volume. Tests can write the space that a volume uses to ``allocated``."""
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
+        self._places = FakePlaces(state)
+        self._known = KnownPools(self._places)
 
-    async def ensure_pool(self, path: str) -> None:
+    async def ensure_pool(self, path: str, history: PoolHistory | None = None) -> None:
         await self._state.apply_faults("volumes.ensure_pool")
-        group, thin_pool = lvm_names(path)
-        if group:
-            self._require_lvm_pool(group, thin_pool)
-            return
-        with self._state.edit("pools") as pools:
-            pools[path] = True
-
-    def _require_lvm_pool(self, group: str, thin_pool: str) -> None:
-        groups = self._state.section("volume_groups") or _VOLUME_GROUPS
-        if group not in groups:
-            raise lvm.missing_group(group)
-        if thin_pool and thin_pool not in groups[group]:
-            raise lvm.missing_thin_pool(group, thin_pool)
+        await self._known.recognize(path, history)
+        if lvm_names(path)[0]:
+            self._places.require_lvm_pool(path)
 
     async def facts(self, path: str) -> PoolFacts:
         await self._state.apply_faults("volumes.facts")
-        group, thin_pool = lvm_names(path)
-        if group:
-            try:
-                self._require_lvm_pool(group, thin_pool)
-            except HostError as error:
-                return PoolFacts(path, 0, 0, error.detail)
-            return PoolFacts(path, _CAPACITY, _CAPACITY, filesystem=path)
-        if path not in self._state.section("pools"):
+        is_lvm = bool(lvm_names(path)[0])
+        try:
+            await self._known.require(path)
+            if is_lvm:
+                self._places.require_lvm_pool(path)
+        except HostError as error:
+            return PoolFacts(path, 0, 0, error.detail)
+        if not is_lvm and path not in self._state.section("pools"):
             return PoolFacts(path, 0, 0, f"{path}: No such file or directory")
-        return PoolFacts(path, _CAPACITY, _CAPACITY, filesystem="fake")
+        used_bytes = sum(
+            size
+            for volume, size in self._state.section("allocated").items()
+            if (self._pool_of(volume) == path if is_lvm else not lvm_names(volume)[0])
+        )
+        return PoolFacts(path, _CAPACITY, _CAPACITY - used_bytes, filesystem=path if is_lvm else "fake")
+
+    def _pool_of(self, volume: str) -> str:
+        return str(self._state.section("thin_volumes").get(volume, Path(volume).parent))
 
     async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
         await self._state.apply_faults("volumes.observe")
+        await self._known.require(path)
         group, thin_pool = lvm_names(path)
         if not group and path not in self._state.section("pools"):
             raise HostError("pool-unreadable", f"{path}: No such file or directory")
-        volumes = self._state.section("volumes")
-        thin_volumes = self._state.section("thin_volumes") if thin_pool else {}
+        if (f"/dev/{group}" if group else path) in self._state.section("unmounted"):
+            return ()
+        allocated = self._state.section("allocated")
+        thin_volumes = self._state.section("thin_volumes") if group else {}
         return tuple(
-            ObservedVolume(name, size, 0, "raw" if group else name.rpartition(".")[2])
-            for name, size in sorted(volumes.items())
+            ObservedVolume(
+                name,
+                size,
+                allocated.get(name, 0) if thin_volumes.get(name, path) == path else 0,
+                "raw" if group else name.rpartition(".")[2],
+            )
+            for name, size in sorted(self._state.section("volumes").items())
             if (thin_volumes.get(name) if thin_pool else str(Path(name).parent)) == path
         )
 
     async def ensure(self, spec: VolumeSpec) -> None:
         await self._state.apply_faults("volumes.ensure")
+        await self._known.require(str(Path(spec.path).parent))
         size_bytes, (group, thin_pool) = spec.size_bytes, lvm_names(spec.pool)
         if lvm_names(spec.path)[0]:
             if group != lvm_names(spec.path)[0] or spec.format != "raw":
                 raise HostError("volume-failed", f"{spec.path} cannot be a {spec.format} disk in {spec.pool!r}")
-            self._require_lvm_pool(group, thin_pool)
+            self._places.require_lvm_pool(spec.pool)
             size_bytes = -(-size_bytes // _EXTENT) * _EXTENT
         if thin_pool:
             with self._state.edit("thin_volumes") as thin_volumes:
@@ -87,15 +97,19 @@ class FakeVolumes:
 
     async def remove(self, path: str) -> None:
         await self._state.apply_faults("volumes.remove")
+        await self._known.require(str(Path(path).parent))
+        if is_hidden(self._state, path):
+            return
         with self._state.edit("volumes") as volumes:
             volumes.pop(path, None)
-        for section in ("replica_data", "thin_volumes"):
+        for section in ("replica_data", "thin_volumes", "allocated"):
             if path in self._state.section(section):
                 with self._state.edit(section) as data:
                     data.pop(path, None)
 
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
         await self._state.apply_faults("volumes.remove_leftovers")
+        await self._known.require(path)
         return ()
 
 

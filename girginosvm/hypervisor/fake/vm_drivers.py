@@ -15,6 +15,7 @@ from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.pools import require_visible
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.host_counters import read_host_counters
@@ -35,6 +36,7 @@ class FakeDevices:
         """See ``Devices``."""
         await self._state.apply_faults("devices.grow_disk")
         self._domains.require_responding(vm)
+        require_visible(self._state, disk.path)
         with self._state.edit("volumes") as volumes:
             volumes[disk.path] = max(volumes[disk.path], size_bytes)
 
@@ -77,6 +79,7 @@ class FakeSnapshots:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.revert")
         self._domains.require_responding(spec.vm)
+        require_visible(self._state, *(disk.path for disk in spec.disks))
         snapshot = self._state.section("snapshots").get(spec.id)
         if snapshot is None:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {spec.disks[0].path}")
@@ -92,12 +95,15 @@ class FakeSnapshots:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.delete")
         self._domains.require_responding(spec.vm)
+        if not self._domains.has_guest(spec.vm):  # QEMU has its disks open
+            require_visible(self._state, *(disk.path for disk in spec.disks))
         with self._state.edit("snapshots") as snapshots:
             snapshots.pop(spec.id, None)
 
     async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.export")
+        require_visible(self._state, source.path, target.path)
         found = self._state.section("snapshots")[snapshot] if snapshot else self._state.section("contents")
         with self._state.edit("contents") as contents:
             contents[target.path] = found.get(source.path, "")

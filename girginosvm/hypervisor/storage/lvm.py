@@ -132,6 +132,12 @@ async def find_volume(path: str) -> LogicalVolume | None:
     return volumes[0] if volumes else None
 
 
+async def group_uuid(group: str) -> str | None:
+    """Return the UUID of a volume group, or None if this host does not have it."""
+    groups = (await _report("vgs", _GROUP_FIELDS, f'vg_name="{group}"')).vg
+    return groups[0].vg_uuid if groups else None
+
+
 def missing_group(group: str) -> HostError:
     """Return the error for a volume group that this host does not have."""
     detail = f"volume group {group} does not exist on this node; create it with vgcreate"

@@ -6,6 +6,7 @@ A pool is defined once for all nodes, and on some of them its path may hold othe
 from __future__ import annotations
 
 import os
+import secrets
 import stat
 from pathlib import Path
 from typing import Final
@@ -13,10 +14,13 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.host import pool_paths
 from girginosvm.core.ids import is_uuid
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership, selinux
 
-# A file that marks a directory as a pool, also while it holds no disk.
+# A file that marks a directory as a pool, also while it holds no disk. It begins with a random text, by which a host
+# recognizes the pool. Release 0.2.0 left it empty.
 _MARKER: Final = ".girginosvm-pool"
+_MARKER_LENGTH: Final = 32
 # What an empty file system contains.
 _IGNORED: Final = frozenset({"lost+found"})
 
@@ -31,6 +35,30 @@ def ensure(path: Path, root: Path | None = None) -> None:
     if not set(os.listdir(path)) - _IGNORED:
         selinux.label_pool(path)
         os.close(os.open(path / _MARKER, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644))
+
+
+def write_marker(path: Path, root: Path) -> str:
+    """Make a pool of the directory as ``ensure`` does, and return its marker. One that it has already stays."""
+    ensure(path, root)
+    if marker := read_marker(path):
+        return marker
+    # It is appended, so that the first one counts if two hosts share the directory.
+    descriptor = os.open(path / _MARKER, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o644)
+    with open(descriptor, "w", encoding="ascii") as file:
+        file.write(f"{secrets.token_hex(_MARKER_LENGTH // 2)}\n")
+    fsync_path(path / _MARKER)
+    fsync_path(path)
+    return read_marker(path) or ""
+
+
+def read_marker(path: Path) -> str | None:
+    """Return the marker of a pool; an empty text for a pool of an earlier release, and None for any other path."""
+    try:
+        with open(path / _MARKER, encoding="ascii", errors="ignore") as file:
+            return file.read(_MARKER_LENGTH)
+    except (FileNotFoundError, NotADirectoryError):
+        is_pool = path.is_dir() and (_is_pool(path) or any(_is_volume(name) for name in os.listdir(path)))
+        return "" if is_pool else None
 
 
 def unsuitable_reason(path: Path, root: Path | None = None) -> str:

@@ -2,44 +2,69 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
+from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
+from girginosvm.hypervisor.storage.known_pools import KnownPools
 from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
+from girginosvm.hypervisor.storage.pool_places import HostPlaces
 
 
 class HostVolumes:
-    """The interface ``Volumes``. Directories are below ``root``."""
+    """The interface ``Volumes``. Directories are below ``root``.
+
+    A pool can be unmounted during a call. So it is checked before a change, and again before a result is trusted.
+    """
 
     def __init__(self, root: Path) -> None:
         self._directories = DirectoryVolumes(root)
         self._lvm = LvmVolumes()
+        self._known = KnownPools(HostPlaces(root))
 
     def _driver(self, path: str) -> DirectoryVolumes | LvmVolumes:
         return self._lvm if lvm_names(path)[0] else self._directories
 
-    async def ensure_pool(self, path: str) -> None:
+    async def ensure_pool(self, path: str, history: PoolHistory | None = None) -> None:
         """See ``Volumes``."""
-        await self._driver(path).ensure_pool(path)
+        await self._known.recognize(path, history)
+        if lvm_names(path)[0]:
+            await self._lvm.ensure_pool(path)
 
     async def facts(self, path: str) -> PoolFacts:
         """See ``Volumes``."""
-        return await self._driver(path).facts(path)
+        facts = await self._driver(path).facts(path)
+        try:
+            await self._known.require(path)
+        except HostError as error:
+            return PoolFacts(path, 0, 0, error.detail)
+        return facts
 
     async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
         """See ``Volumes``."""
-        return await self._driver(path).observe(path)
+        await self._known.require(path)
+        volumes = await self._driver(path).observe(path)
+        if not volumes:
+            await self._known.require(path)
+        return volumes
 
     async def ensure(self, spec: VolumeSpec) -> None:
         """See ``Volumes``."""
+        await self._known.require(os.path.dirname(spec.path))
         await self._driver(spec.path).ensure(spec)
+        await self._known.require(os.path.dirname(spec.path))
 
     async def remove(self, path: str) -> None:
         """See ``Volumes``."""
+        await self._known.require(os.path.dirname(path))
         await self._driver(path).remove(path)
+        await self._known.require(os.path.dirname(path))
 
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
         """See ``Volumes``."""
+        await self._known.require(path)
         return await self._driver(path).remove_leftovers(path)

@@ -14,6 +14,7 @@ from tests.simulation.walk.choices import (
     is_replicated,
     runs,
 )
+from tests.simulation.walk.incidents import place_of_pool
 
 _MAX_VMS = 6
 _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
@@ -187,6 +188,15 @@ def _cut_power(c):
     return {"node": c.one(*replicated, c.node()), "seconds": c.one(1, 8, 8, 45)}
 
 
+def _replace_disk(c):
+    node, pool = c.node(), c.pool()
+    host = c.cluster.node(node).host
+    place = place_of_pool(c.cluster, host, pool)
+    if not c.cluster.node(node).is_on or any(path.startswith(f"{place}/") for path in host.state.section("volumes")):
+        raise NoChoice
+    return {"node": node, "pool": pool}
+
+
 def _upload_image(c):
     c.at_most(4, "ListImages")
     return {"node": c.node(lambda node: node.is_on), "name": c.name("image"), "iso": c.chance(0.3)}
@@ -280,6 +290,7 @@ INCIDENTS = {
     "fail_driver": (12, _driver_call),
     "cut_power": (5, _cut_power),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
+    "replace_disk": (1, _replace_disk),
     "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),
     "eject_disk": (4, _eject_disk),
     "define_unmanaged_vm": (0.5, lambda c: c.at_most(_MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),

@@ -35,6 +35,7 @@ _EVENTS_OF_SCHEDULES = {
 _BEGINNINGS = {
     "vm.migrated": ("vm.migration-asked",),
     "vm.migration-failed": ("vm.migration-asked", "vm.disks-move-asked", "vm.replicas-asked", "vm.unreplicate-asked"),
+    "vm.gone": ("vm.destroying",),
     "vm.destroyed": ("vm.destroying",),
     "disk.deleted": ("disk.delete-asked",),
 }

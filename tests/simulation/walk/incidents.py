@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.registry import REGISTRY
+from girginosvm.hypervisor.fake.pools import FakePlaces
 
 
 async def wait(run, seconds):
@@ -47,6 +49,28 @@ async def fill_pool(run, node, pool):
     for vm in host.running_vms():
         if any(disk.path.startswith(f"{path}/") for disk in host.guest(vm).disks):
             host.domains.pause(vm, reason="ioerror")
+
+
+async def unmount_pool(run, node, pool, seconds):
+    """Take the file system or volume group of a pool away until the end of the step, and wait."""
+    host = run.cluster.node(node).host
+    FakePlaces(host.state).unmount(place_of_pool(run.cluster, host, pool))
+    await asyncio.sleep(seconds)
+
+
+async def replace_disk(run, node, pool):
+    """Replace the disk of an empty pool, and accept the new one when the node has noticed it."""
+    host = run.cluster.node(node).host
+    FakePlaces(host.state).replace_disk(place_of_pool(run.cluster, host, pool))
+    await asyncio.sleep(30)
+    await run.do("AcceptPool", pool=pool, node=node)
+    await asyncio.sleep(10)
+
+
+def place_of_pool(cluster, host, pool):
+    """The directory or volume group of a pool on a host."""
+    path = next(each.path for each in cluster.list("ListPools") if each.name == pool)
+    return f"/dev/{group}" if (group := lvm_names(path)[0]) else host.path(path)
 
 
 async def end_guest(run, vm, reason):
@@ -99,6 +123,8 @@ def end_faults(cluster):
         node.host.state.failing.clear()
         node.host.state.fatal.clear()
         node.host.state.section("full_pools").clear()
+        for place in list(node.host.state.section("unmounted")):
+            FakePlaces(node.host.state).mount(place)
         if not node.is_on:
             node.start()
 

@@ -23,6 +23,8 @@ def find_violations(cluster):
     violations += _compare("nodes", names, [node.name for node in cluster.list("ListNodes")])
     violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
     violations += _check_leases(cluster)
+    violations += [f"pools: {pool.problem}" for pool in cluster.list("ListPools") if pool.problem]
+    violations += [f"volumes: {d.path} is not deleted" for d in cluster.list("ListDisks") if d.state == "deleting"]
     for node in cluster.nodes:
         audit = _NodeAudit(cluster, node)
         found = (*audit.domains(), *audit.files(), *audit.network(), *audit.addresses(), *audit.bookings())

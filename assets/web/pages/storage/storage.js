@@ -12,7 +12,7 @@ import { writeButton } from "../../components/write_buttons.js";
 import { bytes, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
-import { deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
+import { acceptPool, deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
 import { poolCapacity } from "../overview.js";
 
 const poolState = (pool) => (isUsedInPart(pool) ? "attention" : pool.problem ? "failed" : "ready");
@@ -40,12 +40,29 @@ const diskButton = (disk, key, run) =>
   );
 const diskButtons = (disk) =>
   disk.state === "deleting"
-    ? stateMark("destroying", t("disk.deleting"))
+    ? stateMark("destroying", t(disk.problem ? "disk.waits" : "disk.deleting"))
     : h("span", { class: "btns" }, diskButton(disk, "disk.delete", deleteDisk), diskButton(disk, "forget", forgetDisk));
+
+const acceptButton = (pool, node) =>
+  writeButton(
+    h(
+      "button",
+      {
+        type: "button",
+        class: "btn compact",
+        "aria-label": t("pool.accept.of", { node }),
+        onclick: () => acceptPool(pool, node),
+      },
+      t("pool.accept"),
+    ),
+    "pool.create",
+  );
 
 /** A node's share of a pool. A disk has to fit on one node. */
 function nodeShare(pool, share) {
   const node = h("a", { class: "strong", href: to("nodes", share.node) }, share.node);
+  if (share.problem_code === "pool-unavailable")
+    return h("li", {}, node, h("span", { class: "muted grow" }, t("pool.away")), acceptButton(pool, share.node));
   if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, share.problem));
   const size = bytes(pool.available_bytes[share.node] ?? 0);
   return h(

@@ -9,7 +9,6 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
-from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
@@ -44,12 +43,22 @@ class StepExecutor:
         if isinstance(step, plans.VolumeMissing):
             detail = phrase("the disk {path} is missing; the VM cannot start until it is back", path=step.path)
             raise HostError("volume-lost", detail)
+        if isinstance(step, plans.RequirePool):
+            await self._require_pool(step.directory)
+            return
         if isinstance(step, plans.FullDisk):
             detail = phrase(
                 "the VM is paused because {path} is full; it resumes when there is free space", path=step.path
             )
             raise HostError("disk-full", detail)
         await self._run_libvirt_step(vm, step)
+
+    async def _require_pool(self, directory: str) -> None:
+        try:
+            await self._context.host.volumes.observe(directory)
+        except HostError as error:
+            detail = phrase("the VM is deleted when its storage pool is back: {reason}", reason=error.cause)
+            raise HostError("pool-unavailable", detail) from error
 
     async def _create_volume(self, disk: DesiredDisk) -> None:
         volumes = self._context.host.volumes
@@ -99,11 +108,8 @@ class StepExecutor:
                 await self._remove_files(vm, paths)
 
     async def _remove_files(self, vm: DesiredVm, disks: tuple[str, ...]) -> None:
-        for path in disks:
+        for path in (*disks, *vm.memory_files):
             await self._context.host.volumes.remove(path)
-        for path in vm.memory_files:
-            spec = SnapshotSpec(vm=vm.id, id="", disks=(), memory_path=path)
-            await self._context.host.snapshots.delete(spec)
         await self._context.host.seeds.remove(str(self._context.seed_path(vm.id)))
         serial_log.remove(self._context.serial_log_path(vm.id))
         self._context.load_history_path(vm.id).unlink(missing_ok=True)

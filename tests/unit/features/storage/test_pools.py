@@ -8,10 +8,10 @@ from girginosvm.core.access import Actor, Role, is_allowed
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted
 from girginosvm.core.host.host_types import ObservedVolume
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.storage.commands import AddPool, RemovePool
+from girginosvm.features.storage.commands import AddPool, ImportDisk, RemovePool
 from girginosvm.features.storage.queries import ListPools
 from girginosvm.features.storage.reconciler import StorageReconciler
-from tests.support.feature_engine import Engine
+from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.node_records import create_vm, find_pool
 
@@ -89,9 +89,13 @@ async def test_pools_in_one_directory_share_its_space(engine: Engine, tmp_path: 
     image = engine.furnish()
     engine.run(AddPool(name="fast", path=DEFAULT))
     harness = ReconcilerHarness(engine, tmp_path)
+    retained = {"path": f"{DEFAULT}/a.qcow2", "size_bytes": GIB, "image": "", "vm_name": "a", "at_ms": 0}
+    engine.run(ImportDisk(node=NODE, pool="fast", **retained))
+    with harness.host.state.edit("volumes") as volumes:
+        volumes[harness.context.host_path(f"{DEFAULT}/a.qcow2")] = GIB
 
     async def observe(path: str) -> tuple[ObservedVolume, ...]:
-        return (ObservedVolume(f"{path}/a.qcow2", 300 * GIB, 300 * GIB, "qcow2"),)
+        return (ObservedVolume(f"{path}/a.qcow2", GIB, GIB, "qcow2"),)
 
     harness.host.volumes.observe = observe  # type: ignore[method-assign]
     async with harness.run_reconcilers(StorageReconciler(harness.context)):

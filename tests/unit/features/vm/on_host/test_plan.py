@@ -17,6 +17,7 @@ from girginosvm.features.vm.on_host.plan import (
     PowerOff,
     Reboot,
     RemoveFiles,
+    RequirePool,
     Shutdown,
     Start,
     Step,
@@ -245,3 +246,10 @@ def test_paused_guest_resumes_before_shutdown_but_not_power_off() -> None:
     assert kinds(plan(off, observed(domain=paused("user", 2)))) == [Start, Shutdown, Wait]
     power_off = desired(power="off", stop_mode="force", generation=2, reported_generation=1)
     assert kinds(plan(power_off, observed(domain=paused("ioerror", 2), full_pool="/pool"))) == [PowerOff, Done]
+
+
+@pytest.mark.parametrize(("deletion", "reported_generation"), [("purge", 1), ("keep", 0)])
+def test_disk_that_cannot_be_seen_is_neither_deleted_nor_never_created(deletion: str, reported_generation: int) -> None:
+    vm = desired(deletion=deletion, reported_generation=reported_generation)
+    host = observed(volumes=frozenset(), files_removed=True, unreadable=frozenset({"/pool"}))
+    assert plan(vm, host) == (RequirePool("/pool"), Done())

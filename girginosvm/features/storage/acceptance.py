@@ -1,0 +1,83 @@
+"""These commands let a node use a storage pool again whose disk was replaced."""
+
+from typing import Annotated
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.node import service as nodes
+from girginosvm.features.operation import service as operations
+from girginosvm.features.storage.service import get_pool
+from girginosvm.state.tx import Tx
+
+
+@action(
+    "POST /v1/pools/{pool}/accept",
+    cli="storage pool accept",
+    permission="pool.create",
+    summary="Accept that the disk of a storage pool was replaced on a node",
+    audit="accept the disk of storage pool {pool}",
+    response=dict[str, str],
+    status=202,
+    levels=(3,),
+    destructive=True,
+    examples=("girginosvm storage pool accept fast --node node2",),
+)
+class AcceptPool(Command, frozen=True, kw_only=True):
+    """A node does not use a pool that is not mounted, or that has another file system or volume group than before. With
+    this command, what is there now becomes the pool. Disks that are not in it count as lost: waiting deletions end, and
+    their VMs do not start. Mount the new disk first."""
+
+    pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
+    node: Annotated[NameOrId, field("Node on which the disk was replaced.", resource="node")]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        pool, node = get_pool(tx, self.pool), nodes.get_node(tx, self.node)
+        if nodes.unreachable_name(tx, node.id):  # it would accept whatever is mounted after its next boot
+            detail = phrase(
+                "cannot accept storage pool {pool} now: node {node} is unreachable", pool=pool.name, node=node.name
+            )
+            raise Conflict("node-unheard", detail)
+        if not tx.value("SELECT problem FROM pool_found WHERE pool = ? AND node = ?", (pool.id, node.id)):
+            detail = phrase("storage pool {pool} has no problem on node {node}", pool=pool.name, node=node.name)
+            raise Conflict("pool-healthy", detail, hint="girginosvm storage pool list")
+        replaced = phrase("replaced by a newer request: {kind}", kind="pool.accept")
+        operations.overtake(tx, pool.id, replaced.text, replaced)
+        tx.execute("INSERT OR REPLACE INTO pool_acceptance VALUES (?, ?, ?)", (pool.id, node.id, tx.index))
+        operation = operations.start(
+            tx, kind="pool.accept", resource="pool", subject_id=pool.id, name=pool.name, node=node.id, generation=1
+        )
+        return {"pool": pool.id, "node": node.name, "operation": operation}
+
+
+def cancel_acceptance(tx: Tx, pool: str) -> None:
+    """Withdraw the request for a pool that is being removed."""
+    reason = phrase("the storage pool was removed")
+    operations.overtake(tx, pool, reason.text, reason)
+    tx.execute("DELETE FROM pool_acceptance WHERE pool = ?", (pool,))
+
+
+@action(
+    "POST /v1/pools/{pool}/accept/report",
+    permission="pool.report",
+    summary="Report whether a node has accepted the disk of a storage pool",
+    audit="report the acceptance of storage pool {pool}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class ReportAcceptance(Command, frozen=True, kw_only=True):
+    """A request is carried out once, also if that fails."""
+
+    pool: Annotated[str, field("ID of the pool.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    request: Annotated[int, field("Log index of the request.", ge=0)]
+    problem_code: Annotated[str, field("Error code, if it failed.", max_length=64)] = ""
+    problem: Annotated[str, field("Description of the error.", max_length=1000)] = ""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        sql = "DELETE FROM pool_acceptance WHERE pool = ? AND node = ? AND created_index = ?"
+        if tx.execute(sql, (self.pool, self.node, self.request)):
+            operations.finish(tx, self.pool, 1, code=self.problem_code, problem=self.problem)
+        return {"pool": self.pool}

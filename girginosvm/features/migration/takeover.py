@@ -1,12 +1,18 @@
 """Ends the migration of a VM that its standby node takes over, and has the guests removed that it may have left."""
 
+import msgspec
+
+from girginosvm.features.migration.disks import LeftoverDisk, new_disks
+from girginosvm.features.migration.records import Migration
 from girginosvm.features.vm.records import LeftoverKind, Vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def discard_guests(tx: Tx, row: Vm, node: str) -> None:
     """End the migration of a VM that ``node`` takes over, and let each node power off the guest that it still has."""
     vm, old = row.id, row.node
+    _leave_copies(tx, row)
     # A migration may have left a paused guest on the new node. Its memory no longer fits the disks.
     was_moving = tx.execute("DELETE FROM vm_migration WHERE vm = ?", (vm,))
     has_leftover = tx.one("SELECT 1 FROM vm_leftover WHERE vm = ? AND node = ?", (vm, node))
@@ -15,4 +21,17 @@ def discard_guests(tx: Tx, row: Vm, node: str) -> None:
             "INSERT INTO vm_leftover (node, vm, name, generation, disks, moved) VALUES (?, ?, ?, ?, '[]', ?) "
             "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
             (host, vm, row.name, row.generation, LeftoverKind.TAKEN_OVER.value),
+        )
+
+
+@since(level=3)
+def _leave_copies(tx: Tx, row: Vm) -> None:
+    """Let the old node delete the volumes that `ha unprepare` was filling. No guest has written to them."""
+    sql = "SELECT *, ? AS generation FROM vm_migration WHERE vm = ? AND source = target"
+    if migration := tx.load_one(Migration, sql, (row.generation, row.id)):
+        new = (disk for disk in new_disks(tx, migration, row.generation) if not disk.is_replicated)
+        disks = msgspec.json.encode([LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "") for disk in new]).decode()
+        kind = LeftoverKind.TAKEN_OVER.value
+        tx.insert(
+            "vm_leftover", node=row.node, vm=row.id, name=row.name, generation=row.generation, disks=disks, moved=kind
         )

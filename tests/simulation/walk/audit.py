@@ -39,6 +39,7 @@ _BEGINNINGS = {
     "vm.destroyed": ("vm.destroying",),
     "disk.deleted": ("disk.delete-asked",),
 }
+_POWER_OFF = ("StopVm", "StopVms", "DestroyVm", "DeleteVms")
 
 
 class Request(NamedTuple):
@@ -108,6 +109,8 @@ class Audit:
                 self._last_actor[event.subject_id, result] = request
         if request and request.command in ("RemoveMember", "RecordRecovery"):
             return  # a user who ends the work of another one keeps their own name
+        if request and request.command in _POWER_OFF and event.kind == "vm.migration-failed":
+            return  # so does one who ends a migration with --force
         if event.kind in _BEGINNINGS:
             if (begun_by := self._last_actor.get((event.subject_id, event.kind))) is not request:
                 yield f"{event.kind} names {event.actor} instead of {begun_by.user.name if begun_by else 'a node'}"

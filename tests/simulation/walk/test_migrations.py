@@ -138,6 +138,19 @@ def test_forced_stop_keeps_the_data_of_replicated_disks(command, seconds):
     run_sequence(sequence)
 
 
+def test_takeover_during_ha_unprepare_leaves_no_volume():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        with held(run, "h1", "migrations.copy_disks") as calls:
+            await run.do("UnprepareVm", vm="web")
+            await until(run, lambda: calls)
+            await run.do("cut_power", node="h1", seconds=15)
+        await step(run, "PromoteReplica", vm="web", force=True)
+        assert guests(run) == ["h2"]
+
+    run_sequence(sequence)
+
+
 @each_move
 def test_copy_that_makes_no_progress_ends(fields, copy):
     async def sequence(run):

@@ -58,11 +58,20 @@ def dry_run(invocations: Sequence[Invocation], client: Client, console: Console)
             console.print_line(_describe_deletion(invocation, value))
         elif value is not None:
             console.print_result(value, invocation)
+            _warn_of_refusal(invocation, value, console)
     summary = str(first.command["summary"])
     summary = summary[:1].lower() + summary[1:]
     names = [str(value) for invocation in invocations for value in invocation.positional_values.values()]
     console.print_message(f"dry run: {_command_line(first, console.prog, names)}: {summary}; nothing was changed")
     return 0
+
+
+def _warn_of_refusal(invocation: Invocation, preview: Any, console: Console) -> None:
+    """Say that the server would refuse the command. The dry run itself has worked, so its exit code stays 0."""
+    try:
+        _check_refusal(str(invocation.command["name"]), preview, invocation.values)
+    except CliError as error:
+        console.print_message(f"this would be refused: {error.detail}")
 
 
 def _describe_deletion(invocation: Invocation, vm: dict[str, Any]) -> str:
@@ -170,6 +179,10 @@ def _check_refusal(command: str, preview: Any, values: dict[str, Any]) -> None:
     if reason := str(preview.get("refused") or ""):
         match = _REFUSAL.fullmatch(reason)
         raise CliError("Conflict", match["code"], match["detail"]) if match else CliError("Conflict", "", reason)
+    if command == "image rm" and (clones := preview.get("vms", 0) + preview.get("retained_disks", 0)):
+        detail = f"cannot delete image {preview['name']}: linked clones need it (VMs and retained disks: {clones})"
+        hint = "girginosvm vm list and girginosvm storage disk list show them"
+        raise CliError("InUse", "image-in-use", detail, hint=hint)
     is_on = preview.get("desired") == "on" or preview.get("state") == "running"
     if command == "vm delete" and is_on and not values.get("force"):
         name = preview.get("name") or values.get("vm")

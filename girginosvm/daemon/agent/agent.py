@@ -26,6 +26,7 @@ from girginosvm.daemon.agent.controllers import ControllerManager, feature_recon
 from girginosvm.daemon.agent.initial_sync import InitialSync
 from girginosvm.daemon.agent.wiring import Components, Dependencies, build_components
 from girginosvm.daemon.cluster import identity
+from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import import_node
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
 from girginosvm.daemon.secrets import Keyring, load_keyring
@@ -173,6 +174,7 @@ class Agent:
             self._start_vm_reconcilers(context, group)
         await components.bootstrap.run("" if fingerprint else keyring.fingerprint)
         components.reporter.start(await self._readers.read(lambda reader: reader.applied_index))
+        await prepare_import(import_path, context)
         await import_node(
             import_path,
             self._identity.member,

@@ -24,7 +24,9 @@ async def prepare_import(path: Path, context: NodeContext) -> None:
     plan, host = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan), context.host
     for name in plan.deleted_images:
         await _try(context, host.images.remove(context.image_path(name)))
-    for vm in plan.unused_replicas:
+    elsewhere = await context.read(lambda reader: reader.column("SELECT id FROM vm WHERE node <> ?", (context.node,)))
+    brought = {vm.id for vm in plan.vms}.difference(elsewhere)
+    for vm in (vm for vm in plan.replicas if vm not in brought):
         await _try(context, host.replicas.remove(vm))
         await _try(context, host.leases.remove(vm))
     remains = tuple([disk for disk in plan.remains if await _may_exist(context, disk, plan.pools)])

@@ -23,7 +23,7 @@ from girginosvm.features.image.service import file_name
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.join.conflicts import cluster_network_name
 from girginosvm.features.join.export import joining_vms
-from girginosvm.features.join.remains import remaining_disks, unused_replicas
+from girginosvm.features.join.remains import remaining_disks
 from girginosvm.features.membership.responses import (
     ImportedImage,
     ImportedNetwork,
@@ -60,7 +60,7 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
     previous_archive: str = ""  # the directory below ``archive/`` with the state before the join
     disks: tuple[ImportDisk, ...] = ()  # retained from deleted VMs
     remains: tuple[ImportDisk, ...] = ()  # volumes of unfinished work and copies, retained unless a VM uses them
-    unused_replicas: tuple[str, ...] = ()  # by the ID of their VM
+    replicas: tuple[str, ...] = ()  # the IDs of the VMs of which the node has a copy
     deleted_images: tuple[str, ...] = ()  # names of files that are still to be deleted
 
 
@@ -120,7 +120,7 @@ def build_import_plan(
         previous_archive=archive,
         disks=_disks_to_import(reader, node),
         remains=remaining_disks(reader, node),
-        unused_replicas=unused_replicas(reader, node),
+        replicas=tuple(reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (node,))),
         deleted_images=_unwanted_image_files(reader, node),
     )
     return msgspec.msgpack.encode(plan)
@@ -280,7 +280,7 @@ async def import_node(
             msgspec.structs.replace(row, network=network_names.get(row.network, row.network)) for row in vm.rows
         )
         await _propose_with_free_name(propose, msgspec.structs.replace(vm, node=node, nics=nics, rows=rows), name, log)
-    in_use = await query_database(lambda reader: _backing_volumes(reader, node))
+    in_use = await query_database(lambda reader: _known_volumes(reader, node))
     for disk in (*import_plan.disks, *(disk for disk in import_plan.remains if disk.path not in in_use)):
         await _propose_once(propose, msgspec.structs.replace(disk, node=node), log)
     path.unlink()
@@ -293,8 +293,10 @@ def _is_unfinished(vm: JoinVm) -> bool:
     return vm.deleted or any(row.values.get("kind") == WaitForDisksTask.kind for row in vm.rows)
 
 
-def _backing_volumes(reader: Reader, node: str) -> list[str]:
-    return reader.column("SELECT backing FROM replica_disk JOIN replica USING (vm) WHERE node = ? ORDER BY 1", (node,))
+def _known_volumes(reader: Reader, node: str) -> set[str]:
+    """The paths that the VMs of a node have brought into the cluster, with their copies and their moves."""
+    disks = reader.column("SELECT path FROM vm_disk JOIN vm ON vm.id = vm WHERE node = ? ORDER BY path", (node,))
+    return {*disks, *(disk.path for disk in remaining_disks(reader, node))}
 
 
 def _cluster_network_names(reader: Reader, networks: tuple[AddNetwork, ...]) -> dict[str, str]:

@@ -198,6 +198,8 @@ def _end_work_of(tx: Tx, node: str) -> None:
     end_migrations_of(tx, node)
     with tx.as_version(2):
         operations.fail_operations_of(tx, node)
+    for vm in tx.column("SELECT id FROM vm WHERE node = ? ORDER BY id", (node,)):
+        operations.fail_operations_of_vm(tx, vm, "node-removed", phrase("its node was removed from the cluster"))
 
 
 def _join_names(members: tuple[responses.LostMember, ...]) -> str:

@@ -10,6 +10,7 @@ from girginosvm.features.image.records import Image, find_image, images_on
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # The source of an uploaded image. No mirror has it.
 UPLOADED: Final = "upload"
@@ -139,3 +140,10 @@ def fail_copies_from(tx: Tx, node: str) -> None:
             "UPDATE image_copy SET problem_code = 'image-lost', problem = ? WHERE image = ? AND state = 'wanted'",
             (lost_reason(image).text, image.id),
         )
+
+
+@since(level=3)
+def move_copies_to(tx: Tx, old_node: str, new_node: str, images: list[str]) -> None:
+    """Record that a host which returns with a new ID still has these images, so that they do not count as lost."""
+    for image in images:
+        tx.execute("UPDATE OR IGNORE image_copy SET node = ? WHERE node = ? AND image = ?", (new_node, old_node, image))

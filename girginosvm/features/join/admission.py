@@ -10,6 +10,7 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.center import service as centers
+from girginosvm.features.image import service as images
 from girginosvm.features.join.conflicts import find_conflicts
 from girginosvm.features.membership import responses
 from girginosvm.features.membership import service as membership
@@ -64,6 +65,7 @@ class AdmitMember(Command, frozen=True, kw_only=True):
         for former_id in filter(None, (lost_id, abandoned_id)):  # the operators' settings for the host still apply
             nodes.move_settings_to(tx, former_id, self.member)
             centers.move_settings_to(tx, former_id, self.member)
+            images.move_copies_to(tx, former_id, self.member, [image.id for image in self.brought.images])
         if lost_id:  # its VMs come back with it, under their own ids
             nodes.delete_node(tx, lost_id)
         if abandoned_id:

@@ -15,6 +15,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import FirewallPolicy
+from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.ipv6 import assign_ipv6
 from girginosvm.features.network.records import get_network
@@ -33,6 +34,7 @@ from girginosvm.features.vm.options import VmOptions, store_options
 from girginosvm.features.vm.records import Nic
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_nic, insert_vm
 from girginosvm.features.vm.service import get_vm, save_placement, set_desired
+from girginosvm.features.vm.tasks import has_guest
 from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -86,6 +88,8 @@ class JoinVm(Command, frozen=True, kw_only=True):
         tuple[row_copies.BroughtRow, ...],
         field("The VM's rows in the tables of other features.", secret="seal", since=3),
     ] = ()
+    stop_mode: Annotated[str, field("How the guest was asked to stop.", max_length=16, since=3)] = ""
+    stop_by_ms: Annotated[int, field("When it is powered off; 0: never.", ge=0, since=3)] = 0
     deleted: Annotated[bool, field("The VM was being deleted. That continues, but keeps its disks.", since=3)] = False
     left_out: Annotated[str, field("Tables whose rows were too large to bring.", max_length=1000, since=3)] = ""
 
@@ -102,12 +106,12 @@ class JoinVm(Command, frozen=True, kw_only=True):
         self._insert_settings(tx)
         self._insert_snapshots(tx)
         row_copies.insert_brought_rows(tx, self.id, self.node, self.rows)
+        self._request_images(tx)
         text = event_text("vm.brought", name=self.name)
         if self.left_out:
             text = event_text("vm.brought.partly", name=self.name, tables=self.left_out)
         tx.event("vm.brought", "vm", self.id, text)
-        if self.deleted:  # never with its disks: the node may have missed that a user took the deletion back
-            set_desired(tx, get_vm(tx, self.id), "vm.destroy", power="off", stop_mode="force", doomed="keep")
+        self._continue_request(tx)
         return {"vm": self.id}
 
     def _insert_vm(self, tx: Tx) -> None:
@@ -184,6 +188,26 @@ class JoinVm(Command, frozen=True, kw_only=True):
         for guest, snapshots in self.saved_processors:
             for snapshot_id in sorted(own.intersection(snapshots)):
                 set_saved_processor(tx, snapshot_id, guest)
+
+    @since(version=3)
+    def _continue_request(self, tx: Tx) -> None:
+        """Request a deletion or a stop again that the node has not carried out yet.
+
+        The disks are kept in any case: the node may have missed that a user took the deletion back.
+        """
+        row = get_vm(tx, self.id)
+        if self.deleted:
+            set_desired(tx, row, "vm.destroy", power="off", stop_mode="force", doomed="keep")
+        elif self.power == "off" and has_guest(tx, self.id):
+            set_desired(tx, row, "vm.stop", stop_mode=self.stop_mode, stop_by_ms=self.stop_by_ms)
+
+    @since(version=3)
+    def _request_images(self, tx: Tx) -> None:
+        """Let the node fetch the images that it was still waiting for, if this cluster has them."""
+        is_created = tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND generation > 0", (self.id,))
+        for image in () if is_created else (self.image, self.options.iso if self.options else ""):
+            if tx.one("SELECT 1 FROM image WHERE id = ? AND state = 'ready'", (image,)):
+                images.request_copy(tx, image, self.node)
 
     @since(version=2)
     def _check_not_deleted(self, tx: Tx) -> None:

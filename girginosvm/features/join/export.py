@@ -95,6 +95,8 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
         saved_processors=_by_processor(saved_processors(reader, vm.id)),
         rows=row_copies.rows_to_bring(reader, holdings, vm.id, decrypt),
+        stop_mode=vm.stop_mode,
+        stop_by_ms=vm.stop_by_ms,
         deleted=bool(vm.deletion),
     )
 

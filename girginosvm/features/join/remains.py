@@ -34,12 +34,6 @@ def remaining_disks(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
     )
 
 
-def unused_replicas(reader: Reader, node: str) -> tuple[str, ...]:
-    """Return the IDs of the VMs of which a node has a copy, but that are not on it."""
-    sql = "SELECT vm FROM replica WHERE node = ?1 AND vm NOT IN (SELECT id FROM vm WHERE node = ?1) ORDER BY vm"
-    return tuple(reader.column(sql, (node,)))
-
-
 def _leftovers(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
     for row in reader.load(Leftover, "SELECT * FROM vm_leftover WHERE node = ? ORDER BY vm", (node,)):
         yield from ((row.name, disk) for disk in msgspec.json.decode(row.disks, type=tuple[LeftoverDisk, ...]))
@@ -48,15 +42,14 @@ def _leftovers(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
 def _arriving(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
     for row in reader.load(
         Migration,
-        "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm "
-        "WHERE target = ? AND source <> target ORDER BY m.vm",
+        "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE target = ? ORDER BY m.vm",
         (node,),
     ):
         name = get_vm(reader, row.vm).name
         for old, new in zip(disks_of(reader, row.vm), new_disks(reader, row, row.generation), strict=True):
             if not new.is_replicated:
-                image = "" if old.full_copy or new.format == "raw" else old.image
-                yield name, LeftoverDisk(new.path, row.pool, new.size_bytes, image)
+                image = "" if old.full_copy or new.format == "raw" or row.source == node else old.image
+                yield name, LeftoverDisk(new.path, new.pool, new.size_bytes, image)
         for path in new_memory_paths(reader, row, row.generation).values():
             yield name, LeftoverDisk(path, row.pool, 0, "")
 

@@ -15,7 +15,7 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding(
             "operation",
-            vm=Call(service.fail_operations_of_vm, level=3),
+            vm=Call(service.fail_operations_of_deleted_vm, level=3),
             node=Keep(),
             clone=LEFT_OUT,
             join=LEFT_OUT,

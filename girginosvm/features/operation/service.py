@@ -235,12 +235,14 @@ def fail_parts(tx: Tx, vm: str) -> None:
     )
 
 
-def fail_operations_of_vm(tx: Tx, vm: str) -> None:
-    """Fail all that still runs for a VM which is deleted, also what another node than its own was to report."""
-    problem = phrase("the VM was deleted")
+def fail_operations_of_deleted_vm(tx: Tx, vm: str) -> None:
+    """Fail all that still runs for a VM which is deleted."""
+    fail_operations_of_vm(tx, vm, "vm-deleted", phrase("the VM was deleted"))
+
+
+def fail_operations_of_vm(tx: Tx, vm: str, code: str, problem: Message) -> None:
+    """Fail all that runs for a VM and its parts, also what began on another node, as a migration does."""
     for row in tx.all(
         "SELECT * FROM operation WHERE subject_id BETWEEN ? AND ? AND state = 'running' ORDER BY id", (vm, f"{vm}~")
     ):
-        finish(
-            tx, row["subject_id"], row["generation"], code="vm-deleted", problem=problem.text, problem_message=problem
-        )
+        finish(tx, row["subject_id"], row["generation"], code=code, problem=problem.text, problem_message=problem)

@@ -182,3 +182,10 @@ def test_dry_run_passes_flags_to_preview(agent: Any, run_cli: Callable[..., Any]
     result = run_cli("membership remove n3 --lost --dry-run")
     assert (result.code, "n3" in result.stdout) == (0, True)
     assert result.stderr.startswith("dry run: girginosvm membership remove n3 --lost: ")
+
+
+def test_dry_run_says_that_an_image_in_use_would_not_be_deleted(agent: Any, run_cli: Callable[..., Any]) -> None:
+    agent.on("GET", "/v1/images/tiny", (200, {"name": "tiny", "vms": 2, "retained_disks": 1}))
+    result = run_cli("image rm tiny --dry-run")
+    assert result.code == 0
+    assert "this would be refused: cannot delete image tiny: linked clones need it" in result.stderr

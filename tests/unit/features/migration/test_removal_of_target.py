@@ -9,6 +9,7 @@ from girginosvm.features.image.commands import RemoveImage
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.network.commands import RemoveNetwork
 from girginosvm.features.storage.commands import AddPool, RemovePool
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, Engine
@@ -62,6 +63,34 @@ def test_migration_fails_when_its_target_is_removed_as_lost(engine, vm):
     engine.run(RemoveMember(member=SECOND, lost=True))
     assert engine.rows("SELECT state FROM operation WHERE id = ?", operation) == [{"state": "failed"}]
     assert engine.rows("SELECT node FROM vm") == [{"node": NODE}]
+
+
+def test_migration_fails_when_its_target_is_lost_with_the_vm_that_has_just_arrived(engine, vm):
+    operation = begin_migration(engine, vm)
+    engine.run(CompleteMigration(vm=vm, node=NODE, generation=1))
+    engine.run(RemoveMember(member=SECOND, lost=True))
+    assert engine.rows("SELECT state FROM operation WHERE id = ?", operation) == [{"state": "failed"}]
+
+
+def test_source_cannot_be_removed_until_it_has_deleted_the_old_disks(engine):
+    create_cluster(engine)
+    for member, name in ((FIRST, "m1"), (SECOND, "m2")):
+        add_member(engine, member, name)
+        add_pool(engine, member)
+    vm = create_vm(engine, "web", node=FIRST)["vm"]
+    engine.run(ReportVm(vm=vm, node=FIRST, state="running", observed_generation=1), node=FIRST)
+    begin_migration(engine, vm)
+    engine.run(CompleteMigration(vm=vm, node=FIRST, generation=1), node=FIRST)
+    with pytest.raises(InUse, match="it has not deleted the old disks of these moved VMs yet: web"):
+        engine.run(RemoveMember(member=FIRST))
+    engine.run(ReportLeftover(vm=vm, node=FIRST, generation=1), node=FIRST)
+    engine.run(RemoveMember(member=FIRST))
+
+
+def test_hint_of_a_network_in_use_has_its_name(engine, vm):
+    with pytest.raises(InUse) as refused:
+        engine.run(RemoveNetwork(network=engine.rows("SELECT id FROM network")[0]["id"]))
+    assert refused.value.hint == "girginosvm vm list --filter network=default shows all of them"
 
 
 def test_pool_can_be_removed_during_a_move_at_level_2():

@@ -49,6 +49,7 @@ const LISTS_BY_TABLE = {
   node: ["nodes"],
   node_processor: ["nodes", "protections"],
   vm_processor: ["protections"],
+  vm_uefi: ["protections"],
   node_capability: ["numa"],
   node_away: ["nodes", "protections"],
   node_cordon: ["nodes"],

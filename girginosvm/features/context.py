@@ -100,6 +100,10 @@ class NodeContext:
         """The path of a VM's serial console log."""
         return self.settings.path("serial", f"{vm}.log")
 
+    def takeover_path(self, vm: str, generation: int | None = None) -> Path:
+        """Return the directory with the files that a VM has left here when another node took it over."""
+        return self.settings.path("takeovers", vm, "" if generation is None else str(generation))
+
     def load_history_path(self, vm: str) -> Path:
         """Return the path of the file with a VM's past load, or with the host's if ``vm`` is empty."""
         return self.settings.path("metrics", vm or "host")

@@ -38,6 +38,7 @@ FEATURES: Final = (
     "event",
     "diagnostics",
     "selftest",
+    "uefi",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable
+from pathlib import Path
 from typing import Protocol
 
 from girginosvm.core.host.consoles import Channel, ConsoleKind
@@ -69,6 +70,29 @@ class Snapshots(Protocol):
 
     async def receive(self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter) -> None:
         """Put the snapshots into disks that no VM uses yet, which are empty otherwise. The sender gets any error."""
+        ...
+
+
+class FirmwareStates(Protocol):
+    """The UEFI variables and the TPM of defined VMs. Variables are given in a form that fits every firmware build.
+
+    The methods raise HostError ``uefi-variables-unusable`` if a file cannot be read or written."""
+
+    async def read_variables(self, vm: str, *, generation: int) -> bytes | None:
+        """Return the variables, also while the VM runs; None if it has no UEFI, or its firmware has written none on
+        this host. Raises PreconditionFailed when another generation is defined."""
+        ...
+
+    async def restore_variables(self, vm: str, variables: bytes) -> None:
+        """Give a stopped VM with UEFI these variables, unless it has its own."""
+        ...
+
+    async def set_variables_aside(self, vm: str, directory: Path, *, generation: int) -> None:
+        """Move the file of the variables into ``directory``, if the VM is stopped and has at most this generation."""
+        ...
+
+    async def copy(self, vm: str, clone: str) -> None:
+        """Give a stopped VM the variables and the TPM of another one, which may be running."""
         ...
 
 

@@ -1,4 +1,4 @@
-"""The state of a VM's TPM and its UEFI variables stay when its disks do, since the disks may not open without them."""
+"""The UEFI variables and the TPM of a VM: they are read, restored and copied, and stay when its disks do."""
 
 from __future__ import annotations
 
@@ -6,9 +6,15 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.host.host_types import DomainSpec, Firmware
+from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
+from girginosvm.hypervisor.libvirt.firmware import LibvirtFirmwareStates
+from girginosvm.hypervisor.vm_drivers import FirmwareStates
 from tests.drivers.domain_drivers import Driver, FakeDriver, QemuDriver
+from tests.support.uefi_images import variable
 
 
 @pytest.fixture(params=["fake", pytest.param("qemu", marks=pytest.mark.host)])
@@ -18,10 +24,22 @@ async def driver(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
     await driver.close()
 
 
+@pytest.fixture
+def firmware(driver: Driver) -> FirmwareStates:
+    if isinstance(driver, FakeDriver):
+        return FakeFirmwareStates(driver.state, driver.fake)
+    return LibvirtFirmwareStates(driver.connection, Path(f"/proc/{driver.host.pid}/root"))
+
+
+def variables(driver: Driver, text: str) -> bytes:
+    """Return variables in the form that the driver has for them."""
+    return text.encode() if isinstance(driver, FakeDriver) else variable("Boot0001", text.encode())
+
+
 def kept_state(driver: Driver, spec: DomainSpec) -> tuple[bool, bool]:
     """Return whether the host still has the state of the TPM, and the UEFI variables."""
     if isinstance(driver, FakeDriver):
-        return (spec.id in driver.state.section("kept_firmware_state"),) * 2
+        return spec.id in driver.state.section("tpms"), spec.id in driver.state.section("uefi_variables")
     files = driver.host.run("find", "/var/lib/libvirt", "-type", "f").stdout
     return f"/swtpm/{spec.id}/tpm2/tpm2-00.permall" in files, f"/nvram/{spec.domain_name}_VARS" in files
 
@@ -37,3 +55,43 @@ async def test_removed_domain_leaves_its_firmware_state_on_request(driver: Drive
     await remove(spec.id, generation=1, keep_tpm=keep)
     assert await driver.observe(spec.id) is None
     assert kept_state(driver, spec) == (keep, keep)
+
+
+async def test_variables_are_restored_only_where_the_vm_has_none(driver: Driver, firmware: FirmwareStates) -> None:
+    spec, first = driver.spec(firmware=Firmware.UEFI), variables(driver, "first")
+    await driver.domains.define(spec)
+    assert await firmware.read_variables(spec.id, generation=1) is None
+    await firmware.restore_variables(spec.id, first)
+    await firmware.restore_variables(spec.id, variables(driver, "second"))
+    await driver.domains.define(replace(spec, generation=2))
+    assert await firmware.read_variables(spec.id, generation=2) == first
+    with pytest.raises(PreconditionFailed):
+        await firmware.read_variables(spec.id, generation=1)
+
+
+async def test_vm_with_bios_has_no_variables(driver: Driver, firmware: FirmwareStates) -> None:
+    spec = driver.spec()
+    await driver.domains.define(spec)
+    await firmware.restore_variables(spec.id, variables(driver, "first"))
+    assert await firmware.read_variables(spec.id, generation=1) is None
+    assert kept_state(driver, spec) == (False, False)
+
+
+async def test_only_older_variables_are_set_aside(driver: Driver, firmware: FirmwareStates, tmp_path: Path) -> None:
+    spec, aside = driver.spec(firmware=Firmware.UEFI, generation=2), tmp_path / "aside"
+    await driver.domains.define(spec)
+    await firmware.restore_variables(spec.id, variables(driver, "entry"))
+    await firmware.set_variables_aside(spec.id, aside, generation=1)
+    assert await firmware.read_variables(spec.id, generation=2)
+    await firmware.set_variables_aside(spec.id, aside, generation=2)
+    assert await firmware.read_variables(spec.id, generation=2) is None
+    assert b"entry" in (aside / f"{spec.domain_name}_VARS.fd").read_bytes()
+
+
+async def test_clone_gets_the_variables(driver: Driver, firmware: FirmwareStates) -> None:
+    source, clone = (driver.spec(name, firmware=Firmware.UEFI) for name in ("source", "clone"))
+    for spec in (source, clone):
+        await driver.domains.define(spec)
+    await firmware.restore_variables(source.id, variables(driver, "entry"))
+    await firmware.copy(source.id, clone.id)
+    assert await firmware.read_variables(clone.id, generation=1) == variables(driver, "entry")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
@@ -21,6 +22,7 @@ from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
+from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import ADA, LogRecorder
@@ -57,6 +59,7 @@ def record_replicas(log: LogRecorder, vm: str, fast: str) -> None:
     _confirm(log, vm, OTHER)
     _take_over(log, vm)
     _fail_over(log, vm)
+    _report_variables(log, vm)
     _lose_own_copy(log, vm)
     log.run(UnprepareVm(vm=vm))
     log.run(CompleteMigration(vm=vm, node=NODE, generation=_generation(log, vm)))
@@ -126,6 +129,15 @@ def _lose_own_copy(log: LogRecorder, vm: str) -> None:
     log.run(RecoverReplicas(vm=vm))
     log.run(ReportReplica(disk="up-to-date", **state))
     log.run(ReportKeptCopy(vm=vm, node=NODE, is_current=True))  # without an effect, since the VM exists
+
+
+def _report_variables(log: LogRecorder, vm: str) -> None:
+    report = partial(ReportUefiVariables, vm=vm, node=NODE, generation=_generation(log, vm))
+    log.run(report(problem="unreadable"))
+    log.run(report(forget=True))
+    log.run(report(variables="sealed:1:x", digest="1"))
+    log.run(report(problem="postponed"))
+    log.expect_refusal("generation-stale", report(generation=1))
 
 
 def _report_copies(log: LogRecorder, vm: str, **fields: Any) -> None:

@@ -30,6 +30,7 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
 from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.uefi import service as uefi
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -88,7 +89,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
     for row in rows:
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
         reasons = [_with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
-        warnings = _migration_warnings(reader, row)
+        warnings = [*uefi.standby_warnings(reader, row.id, row.standby_name), *_migration_warnings(reader, row)]
         states = {"paused": facts.paused, "held": facts.held, "stopped": not facts.running, "unprotected": reasons}
         items.append(
             responses.Protection(
@@ -193,6 +194,7 @@ class DrillFailover(Query, frozen=True, kw_only=True):
             standby=item.standby,
             would_fail_over=not item.messages,
             obstacles=[reason.text for reason in item.messages],
+            warnings=[warning.text for warning in item.warnings],
             expected_s=None if item.messages else load_policy(reader).stale_after_s + start_s,
         )
 

@@ -46,7 +46,8 @@ class Protections(msgspec.Struct, frozen=True):
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True):
-    """``expected_s``: from the failure until the VM is started, without the boot of its guest."""
+    """``expected_s``: from the failure until the VM is started, without the boot of its guest. ``warnings`` do not
+    prevent the failover."""
 
     vm: str
     node: str
@@ -54,6 +55,7 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True):
     would_fail_over: bool
     obstacles: list[str]
     expected_s: int | None
+    warnings: list[str] = []
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,6 +14,7 @@ from girginosvm.features.migration.reports import ReportLeftover
 from girginosvm.features.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vm
+from girginosvm.features.vm.on_host.takeover_files import keep_takeover_files
 from girginosvm.features.vm.records import LeftoverKind
 from girginosvm.state.reader import Reader
 
@@ -50,6 +51,7 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
     is_kept = kind is LeftoverKind.MOVED and row.is_gone  # these may be the only disks that are left
     if kind is LeftoverKind.TAKEN_OVER:
         await host.domains.power_off(vm, generation=row.generation)
+        await keep_takeover_files(context, vm, row.generation)
     if kind is not LeftoverKind.DISKS_REPLACED:
         await host.migrations.discard(vm, generation=row.generation, keep_tpm=is_kept)
         await host.seeds.remove(str(context.seed_path(vm)))

@@ -20,6 +20,7 @@ from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.migration.source import MigrationSource
 from girginosvm.features.migration.target import MAX_ARRIVALS, Arrival
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
+from girginosvm.features.vm.on_host.takeover_files import remove_takeover_files
 from girginosvm.features.vm.records import LeftoverKind
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -66,6 +67,7 @@ class MigrationReconciler:
         for row, problem in state.failed:
             if row.vm not in active:
                 queue.submit(row.vm, partial(end_migration, self._context, row, problem))
+        await remove_takeover_files(self._context)
         self._delete_leftovers(state.leftovers, queue, active)
         return None
 

@@ -9,12 +9,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import Firmware
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.snapshot.clone import CopyDisksTask
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
+from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.on_host.step_executor import disk_spec
@@ -79,6 +81,13 @@ async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
             await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))
 
 
+async def _copy_firmware_state(work: TaskContext, clone: DesiredVm) -> None:
+    """The clone is defined first: libvirt then chooses its files, and the deletion of a failed clone finds them."""
+    if clone.firmware == Firmware.UEFI or clone.options.tpm:
+        await work.steps.run(clone, plans.Define("it gets the UEFI variables and the TPM of its source"))
+        await work.node.host.firmware.copy(work.vm.id, clone.id)
+
+
 async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
     snapshots, spec = work.node.host.snapshots, _spec(work, task.snapshot)
     clone = await work.node.read(lambda reader: desired_vm(reader, work.node, task.clone))
@@ -86,6 +95,7 @@ async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
         try:
             if task.is_temporary:
                 await snapshots.create(spec)
+            await _copy_firmware_state(work, clone)
             for source, target in zip(spec.disks, clone.disks, strict=True):
                 await work.steps.run(clone, plans.EnsureVolume(target))
                 await snapshots.export(task.snapshot, source, disk_spec(clone, target))

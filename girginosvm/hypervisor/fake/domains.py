@@ -23,6 +23,7 @@ from girginosvm.core.host.hung_domains import NOT_RESPONDING, not_responding
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks
+from girginosvm.hypervisor.fake.guest_state import GuestStates
 from girginosvm.hypervisor.fake.processors import defined_processor, started_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
@@ -93,6 +94,7 @@ class FakeDomains:
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
+        self.guests = GuestStates(state)
 
     async def observe(self) -> tuple[ObservedDomain, ...]:
         """Return all domains, ordered by id."""
@@ -105,6 +107,7 @@ class FakeDomains:
         await self._state.apply_faults("domains.define")
         with self._state.edit("domains") as domains:
             record = _lookup(domains, spec.id)
+            is_new = record is None
             processor = defined_processor(self._state, spec, record.defined.processor if record else None)
             if record is None:
                 names = {_decode(other).defined.name for other in domains.values()}
@@ -117,6 +120,7 @@ class FakeDomains:
             record.defined = msgspec.structs.replace(record.defined, processor=processor)
             record.serial_log = spec.serial_log
             domains[spec.id] = msgspec.to_builtins(record)
+        self.guests.define(spec, is_new=is_new)
         self._emit(spec.id, "defined")
 
     async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
@@ -137,6 +141,7 @@ class FakeDomains:
                 record.boot()
                 record.live = msgspec.structs.replace(record.defined, processor=processor)
             domains[vm] = msgspec.to_builtins(record)
+        (self.guests.boot if record.reason == "booted" else self.guests.resume)(vm)
         self._emit(vm, "started")
 
     async def shutdown(self, vm: str, *, generation: int) -> str:
@@ -169,7 +174,7 @@ class FakeDomains:
         return "reset" if force else "agent"
 
     async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
-        """Delete the definition of a stopped VM. The section ``kept_firmware_state`` notes ``keep_tpm``."""
+        """Delete the definition of a stopped VM."""
         await self._state.apply_faults("domains.undefine")
         with self._state.edit("domains") as domains:
             record = _lookup(domains, vm)
@@ -179,9 +184,7 @@ class FakeDomains:
             if record.live is not None:
                 raise HostError("domain-running", f"cannot remove {record.defined.name} from libvirt: it is running")
             del domains[vm]
-        if keep_tpm:
-            with self._state.edit("kept_firmware_state") as kept:
-                kept[vm] = True
+        self.guests.undefine(vm, keeps_files=keep_tpm)
         self._emit(vm, "undefined")
 
     async def adopt(self, vm: str, *, generation: int) -> None:
@@ -247,6 +250,11 @@ class FakeDomains:
 
     # For the drivers that work on a single VM:
 
+    def definition(self, vm: str) -> ObservedDomain | None:
+        """Return the persistent definition of the VM, if it has one."""
+        record = _lookup(self._state.section("domains"), vm)
+        return None if record is None else record.defined
+
     def has_guest(self, vm: str) -> bool:
         """Return whether the VM is running or paused."""
         record = _lookup(self._state.section("domains"), vm)
@@ -272,6 +280,7 @@ class FakeDomains:
             disks = (*(disk for disk in wanted.disks if not disk.read_only), *kept)
             record.live = msgspec.structs.replace(record.live, disks=disks, nics=wanted.nics)
             domains[spec.id] = msgspec.to_builtins(record)
+        self.guests.set_limits(spec.id, spec.limits)
 
     def restore_paused(self, vm: str, processor: GuestProcessor | None = None) -> None:
         """Give a stopped VM a paused guest, which has the processor that it was saved with."""

@@ -11,6 +11,7 @@ from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
+from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeLeases
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
@@ -20,7 +21,7 @@ from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, 
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
-from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
+from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
 
 
 class FakeHost:
@@ -46,6 +47,7 @@ class FakeHost:
         self.consoles: Consoles = with_failpoints(FakeConsoles(domains), "consoles")
         self.devices: Devices = with_failpoints(FakeDevices(self.state, domains), "devices")
         self.snapshots: Snapshots = with_failpoints(FakeSnapshots(self.state, domains), "snapshots")
+        self.firmware: FirmwareStates = with_failpoints(FakeFirmwareStates(self.state, domains), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
         self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
 

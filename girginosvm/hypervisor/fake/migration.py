@@ -18,6 +18,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.guest_state import Guest
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
 
@@ -118,6 +119,7 @@ class FakeMigrations:
         sent = (
             msgspec.structs.replace(domain, disks=disks),
             {new: volumes.get(old, 0) for old, new in spec.disks.items()},
+            self._domains.guests.save(spec.vm),
         )
         try:
             reader, writer = await asyncio.open_unix_connection(self.sockets(spec.vm, is_target=False)["libvirt"])
@@ -132,11 +134,13 @@ class FakeMigrations:
 
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, msgspec.MsgspecError, HostError):
-            domain, sizes = msgspec.json.decode(await reader.readline(), type=tuple[ObservedDomain, dict[str, int]])
+            line = await reader.readline()
+            domain, sizes, guest = msgspec.json.decode(line, type=tuple[ObservedDomain, dict[str, int], Guest])
             volumes = self._state.section("volumes")
             if any(volumes.get(path, -1) < size for path, size in sizes.items()):
                 raise HostError("libvirt-refused", "a disk is missing or too small")
             require_runnable(self._state, domain.processor)
+            self._domains.guests.load(domain.id, guest, defines=True)
             self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"))
             writer.write(b"received\n")
             await writer.drain()

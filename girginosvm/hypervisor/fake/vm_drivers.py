@@ -15,6 +15,7 @@ from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.guest_state import Guest
 from girginosvm.hypervisor.fake.pools import require_visible
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -51,7 +52,8 @@ class FakeDevices:
 
 class FakeSnapshots:
     """The section ``snapshots`` has the contents of the disks by snapshot. Tests can write those of a disk, by its
-    path, to the section ``contents``. ``saved_processors`` has the processor of each guest in saved memory."""
+    path, to the section ``contents``. ``saved_processors`` has the processor of each guest in saved memory,
+    and ``saved_guests`` the rest of it."""
 
     def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
         self._state, self._domains = state, domains
@@ -65,6 +67,8 @@ class FakeSnapshots:
             domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)
             with self._state.edit("saved_processors") as saved:
                 saved[spec.id] = msgspec.to_builtins(domain.processor)
+            with self._state.edit("saved_guests") as saved:
+                saved[spec.id] = msgspec.to_builtins(self._domains.guests.save(spec.vm))
         contents = self._state.section("contents")
         with self._state.edit("snapshots") as snapshots:
             snapshots[spec.id] = {disk.path: contents.get(disk.path, "") for disk in spec.disks}
@@ -90,6 +94,10 @@ class FakeSnapshots:
             guest = msgspec.convert(self._state.section("saved_processors").get(spec.id), GuestProcessor | None)
             require_runnable(self._state, guest)
             self._domains.restore_paused(spec.vm, guest)
+            saved = msgspec.convert(self._state.section("saved_guests").get(spec.id, {}), Guest)
+            self._domains.guests.load(spec.vm, saved, defines=False)
+            if spec.domain is not None:
+                self._domains.guests.set_limits(spec.vm, spec.domain.limits)
 
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
@@ -115,7 +123,10 @@ class FakeSnapshots:
         await self._state.apply_faults("snapshots.send")
         snapshots = self._state.section("snapshots")
         contents = {name: [snapshots[name][disk.path] for disk in files.disks] for name in files.ids}
-        saved = {name: guest for name, guest in self._state.section("saved_processors").items() if name in files.ids}
+        saved = {
+            section: {name: guest for name, guest in self._state.section(section).items() if name in files.ids}
+            for section in ("saved_processors", "saved_guests")
+        }
         writer.write(msgspec.json.encode((contents, saved)) + b"\n")
         if await reader.readline() != b"\n":
             raise HostError("channel-failed", "the target did not take the snapshots: the connection was closed")
@@ -125,8 +136,9 @@ class FakeSnapshots:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.receive")
         paths, (received, guests) = [disk.path for disk in files.disks], msgspec.json.decode(await reader.readline())
-        with self._state.edit("saved_processors") as saved:
-            saved.update(guests)
+        for section, entries in guests.items():
+            with self._state.edit(section) as saved:
+                saved.update(entries)
         with self._state.edit("snapshots") as snapshots:
             snapshots.update({name: dict(zip(paths, received[name], strict=True)) for name in files.ids})
         writer.write(b"\n")

@@ -124,12 +124,6 @@ def read_metadata(element: ET.Element) -> DomainMetadata:
     return DomainMetadata(generation, epoch, reboots, addresses, int(element.get("ended") or 0))
 
 
-def has_secure_boot(text: str) -> bool:
-    """Whether a definition of ours asks for it. One that a migration has written names the firmware's file instead."""
-    paths = ("os/firmware/feature[@name='enrolled-keys'][@enabled='yes']", "os/loader[@secure='yes']")
-    return any(ET.fromstring(text).find(path) is not None for path in paths)
-
-
 def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0) -> str:
     """Return the persistent definition.
 

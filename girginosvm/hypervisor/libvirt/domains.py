@@ -19,12 +19,13 @@ from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.disk_switch import require_defined_disks
+from girginosvm.hypervisor.firmware.firmware_xml import has_secure_boot, keep_firmware
+from girginosvm.hypervisor.firmware.state_files import TPM_DIRECTORY, VARIABLES_DIRECTORY, variable_files
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection, first_answer
 from girginosvm.hypervisor.libvirt.domain_list import list_domains
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
     domain_xml,
-    has_secure_boot,
     metadata_for,
     parse_domain,
     sockets_and_logs,
@@ -47,7 +48,6 @@ _START_TIMEOUT_S: Final = 120
 # libvirt waits 5 s for the guest agent's first answer, then up to 60 s for one that stops answering.
 _GUEST_REQUEST_TIMEOUT_S: Final = 40
 _CALL_TIMEOUT_S: Final = 30
-_TPM_DIRECTORY: Final = Path("/var/lib/libvirt/swtpm")
 
 
 class LibvirtDomains:
@@ -175,16 +175,18 @@ def _guest_addresses(connection: Any, vm: str) -> dict[str, tuple[str, ...]]:
 
 def _define(connection: Any, spec: DomainSpec) -> None:
     domain = find_domain(connection, spec.id)
-    name, reboots = "", 0
+    name, reboots, previous = "", 0, ""
     if domain is not None:
         reboots = require_managed(domain, spec.generation).reboots
         name = domain.name()  # defining does not rename; an adopted domain keeps its name
-        definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
-        spec = keep_processor(spec, definition)
-        if _needs_new_variables(definition, spec):
+        previous = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
+        spec = keep_processor(spec, previous)
+        if _needs_new_variables(previous, spec):
             _undefine(connection, spec.id, spec.generation, keep_tpm=True, keep_variables=False)
+            previous = ""
     kind = "test" if connection.getType() == "TEST" else ""
-    domain = connection.defineXML(domain_xml(spec, name=name, kind=kind, reboots=reboots))
+    definition = domain_xml(spec, name=name, kind=kind, reboots=reboots)
+    domain = connection.defineXML(keep_firmware(definition, previous) if previous else definition)
     if domain.isActive():  # so that both definitions show the same generation
         write_metadata(domain, metadata_for(spec, reboots), libvirt.VIR_DOMAIN_AFFECT_LIVE)
 
@@ -323,10 +325,12 @@ def remove_definition(connection: Any, domain: Any, *, keep_tpm: bool, keep_vari
     flags = libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
     if connection.getType() == "QEMU":
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM if keep_variables else libvirt.VIR_DOMAIN_UNDEFINE_NVRAM
+        for path in () if keep_variables else variable_files(VARIABLES_DIRECTORY, domain.name()):
+            path.unlink(missing_ok=True)  # libvirt deletes it only with a definition that still has UEFI
         if keep_tpm:
             flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM
         else:  # libvirt deletes it only with a definition that still has the TPM
-            shutil.rmtree(_TPM_DIRECTORY / domain.UUIDString(), ignore_errors=True)
+            shutil.rmtree(TPM_DIRECTORY / domain.UUIDString(), ignore_errors=True)
     domain.undefineFlags(flags)
 
 

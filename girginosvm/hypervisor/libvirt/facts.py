@@ -8,9 +8,8 @@ import os
 import re
 import shutil
 import socket
-from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, HostFacts
@@ -19,15 +18,13 @@ from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.hypervisor import file_ownership
+from girginosvm.hypervisor.firmware.descriptors import DESCRIPTOR_DIRECTORIES, efi_descriptors
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
 from girginosvm.hypervisor.libvirt.processors import ProcessorReader
 from girginosvm.hypervisor.net.name_servers import name_servers
 from girginosvm.hypervisor.process import run
-
-# Where libvirt looks for firmware descriptors (docs/interop/firmware.json of QEMU); /etc overrides /usr/share.
-_DESCRIPTOR_DIRECTORIES: Final = ("/etc/qemu/firmware", "/usr/share/qemu/firmware")
 
 
 class LibvirtFacts:
@@ -60,7 +57,7 @@ class LibvirtFacts:
             qemu=await _qemu_version(qemu_binary()),
             acceleration=acceleration,
             acceleration_reason=encode_message(reason),
-            firmwares=("bios", "uefi") if efi_descriptors(_DESCRIPTOR_DIRECTORIES) else ("bios",),
+            firmwares=("bios", "uefi") if efi_descriptors(DESCRIPTOR_DIRECTORIES) else ("bios",),
             addresses=await _addresses(),
         )
 
@@ -70,7 +67,7 @@ class LibvirtFacts:
             self._has_io_uring = await probe_io_uring()
         return HostCapabilities(
             numa_nodes=await asyncio.to_thread(read_numa_nodes),
-            has_secure_boot=bool(efi_descriptors(_DESCRIPTOR_DIRECTORIES, secure_boot=True)),
+            has_secure_boot=bool(efi_descriptors(DESCRIPTOR_DIRECTORIES, secure_boot=True)),
             has_tpm=all(map(shutil.which, ("swtpm", "swtpm_setup"))),
             has_io_uring=self._has_io_uring,
         )
@@ -121,38 +118,6 @@ def os_name(release: str) -> str:
     """Return ``PRETTY_NAME`` of os-release(5)."""
     match = re.search(r'^PRETTY_NAME="?([^"\n]*)"?$', release, re.MULTILINE)
     return match[1] if match else ""
-
-
-def efi_descriptors(directories: Iterable[str], *, secure_boot: bool = False) -> tuple[str, ...]:
-    """Return the descriptors of x86_64 UEFI firmware for q35 whose code file exists. libvirt chooses among them
-    for ``<os firmware='efi'>``. Debian and AlmaLinux keep OVMF in different directories."""
-    by_name: dict[str, Path] = {}
-    for directory in directories:
-        for file in sorted(Path(directory).glob("*.json")):
-            by_name.setdefault(file.name, file)
-    return tuple(str(file) for file in by_name.values() if _supports_uefi(_read_text(str(file)), secure_boot))
-
-
-def _supports_uefi(descriptor: str, secure_boot: bool) -> bool:
-    try:
-        firmware = json.loads(descriptor)
-        code = firmware["mapping"]["executable"]["filename"]
-        machines = [
-            machine
-            for target in firmware["targets"]
-            if target["architecture"] == "x86_64"
-            for machine in target["machines"]
-        ]
-        features = set(firmware["features"])
-        is_plain = not features & {"secure-boot", "requires-smm"}
-        return (
-            (features >= {"secure-boot", "enrolled-keys"} if secure_boot else is_plain)
-            and "uefi" in firmware["interface-types"]
-            and any(machine.startswith("pc-q35") for machine in machines)
-            and Path(code).exists()
-        )
-    except (ValueError, KeyError, TypeError):
-        return False  # libvirt reports what is wrong with it
 
 
 async def _qemu_version(binary: str) -> str:

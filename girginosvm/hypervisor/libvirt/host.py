@@ -17,6 +17,7 @@ from girginosvm.hypervisor.libvirt.consoles import LibvirtConsoles
 from girginosvm.hypervisor.libvirt.devices import LibvirtDevices
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 from girginosvm.hypervisor.libvirt.facts import LibvirtFacts
+from girginosvm.hypervisor.libvirt.firmware import LibvirtFirmwareStates
 from girginosvm.hypervisor.libvirt.guest_agents import LibvirtGuestAgents
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
 from girginosvm.hypervisor.libvirt.snapshots import LibvirtSnapshots
@@ -29,7 +30,7 @@ from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFil
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
-from girginosvm.hypervisor.vm_drivers import Consoles, Devices, GuestAgents, Snapshots, Usage
+from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
 
 
 class LibvirtHost:
@@ -64,6 +65,7 @@ class LibvirtHost:
         self.consoles: Consoles = with_failpoints(LibvirtConsoles(self._connection), "consoles")
         self.devices: Devices = with_failpoints(LibvirtDevices(self._connection), "devices")
         self.snapshots: Snapshots = with_failpoints(LibvirtSnapshots(self._connection), "snapshots")
+        self.firmware: FirmwareStates = with_failpoints(LibvirtFirmwareStates(self._connection), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
 

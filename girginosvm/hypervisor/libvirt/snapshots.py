@@ -22,8 +22,9 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec
 from girginosvm.core.host.vm_types import Consistency, SnapshotFiles, SnapshotSpec
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.domain_xml import parse_domain, set_disk_path, sockets_and_logs
+from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, set_disk_path, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
 from girginosvm.hypervisor.libvirt.processors import record_origin
@@ -33,6 +34,9 @@ from girginosvm.hypervisor.storage import qemu_img
 
 _TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest
 _FREEZE_TIMEOUT_S: Final = 60
+_PAUSE_URI: Final = "urn:girginosvm:pause:1"
+_PAUSE_KEY: Final = "girginosvm-pause"
+_PAUSE_ELEMENT: Final = f"metadata/{{{_PAUSE_URI}}}pause"
 AnswerT = TypeVar("AnswerT")
 
 
@@ -141,7 +145,7 @@ def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
     try:
         if spec.memory_path:
             record_origin(domain.connect(), domain)
-            domain.suspend()
+            _pause(domain)
         consistency: Consistency = "memory" if spec.memory_path else "frozen" if _freeze(domain) else "crash"
         _monitor(domain, "transaction", actions=actions)  # first: after saving the memory QEMU cannot write its disks
         if spec.memory_path:
@@ -166,9 +170,34 @@ def _freeze(domain: Any) -> bool:
     return True
 
 
+def _is_paused_on_request(domain: Any) -> bool:
+    return bool(domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER])
+
+
+def _note_pause(domain: Any, element: str | None) -> None:
+    live = libvirt.VIR_DOMAIN_AFFECT_LIVE
+    domain.setMetadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, element, element and _PAUSE_KEY, _PAUSE_URI, live)
+
+
+def _pause(domain: Any) -> None:
+    """Pause the guest, and note in its domain what it did before. libvirt does not tell our pause from a user's."""
+    was_paused = _is_paused_on_request(domain)
+    if was_paused:
+        used, defined = (parse_domain(domain.XMLDesc(flag)).disks for flag in (0, libvirt.VIR_DOMAIN_XML_INACTIVE))
+        require_defined_disks(domain.name(), used, defined)
+    _note_pause(domain, f'<pause before="{"paused" if was_paused else "running"}"/>')
+    domain.suspend()
+
+
 def _resume(domain: Any) -> None:
-    if domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
-        domain.resume()
+    """Undo what a snapshot has done to the guest, and nothing else."""
+    pause = ET.fromstring(domain.XMLDesc(0)).find(_PAUSE_ELEMENT)
+    if pause is not None:
+        if _is_paused_on_request(domain):
+            domain.resume()  # also one that is to stay paused: only then QEMU opens its disks for writing again
+        if pause.get("before") == "paused":
+            domain.suspend()
+        _note_pause(domain, None)
     if _has_agent(domain):
         with contextlib.suppress(libvirt.libvirtError):  # then it has not frozen anything either
             libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-thaw"}', _FREEZE_TIMEOUT_S, 0)
@@ -193,12 +222,17 @@ def _load_memory(connection: Any, spec: SnapshotSpec) -> None:
         definition = _on_this_host(definition, spec.domain)
     create_directories(connection, *sockets_and_logs(definition))
     connection.restoreFlags(spec.memory_path, definition, libvirt.VIR_DOMAIN_SAVE_RUNNING)
-    require_running(connection, spec.vm).suspend()
+    domain = require_running(connection, spec.vm)
+    domain.suspend()
+    _note_pause(domain, None)  # it was saved with the memory
 
 
 def _on_this_host(definition: str, spec: DomainSpec) -> str:
-    """Return a saved definition with the present paths and processors. Those it had may be another VM's by now."""
+    """Return a saved definition with the present paths, processors, bridges and limits.
+
+    A guest does not notice them, and those it had may be another VM's by now."""
     root = ET.fromstring(definition)
+    _copy_host_settings(ET.fromstring(domain_xml(spec)), root)
     paths = {disk.target: disk.path for disk in (*spec.disks, *spec.drives)}
     for disk in root.iterfind("devices/disk"):
         for chain in disk.findall("backingStore"):  # libvirt reads it from the file
@@ -217,6 +251,22 @@ def _on_this_host(definition: str, spec: DomainSpec) -> str:
                 element.set(attribute, path)
     set_host_tuning(root, spec.tuning)
     return ET.tostring(root, encoding="unicode")
+
+
+def _copy_host_settings(present: ET.Element, saved: ET.Element) -> None:
+    """Give each disk and interface of a saved definition the limits and the connection that it has now."""
+    twins = {_identity(device): device for device in present.iterfind("devices/*")}
+    for kind, tags in (("disk", ("iotune",)), ("interface", ("source", "target", "bandwidth"))):
+        for device in saved.iterfind(f"devices/{kind}"):
+            if (twin := twins.get(_identity(device))) is not None:
+                kept = [child for child in device if child.tag not in tags]
+                device[:] = [*kept, *(child for child in twin if child.tag in tags)]
+
+
+def _identity(device: ET.Element) -> str:
+    """Return the MAC address of an interface, or the name of a disk."""
+    tag, attribute = ("mac", "address") if device.tag == "interface" else ("target", "dev")
+    return next((child.get(attribute, "") for child in device.iterfind(tag)), "")
 
 
 def _delete(domain: Any, spec: SnapshotSpec) -> None:

@@ -97,6 +97,7 @@ class SimulatedMigrations(FakeMigrations):
             raise HostError("domain-off", "the VM is not running")
         disks = tuple(msgspec.structs.replace(disk, path=spec.disks.get(disk.path, disk.path)) for disk in domain.disks)
         self._domains.pause(spec.vm)
+        target.domains.guests.load(spec.vm, self._domains.guests.save(spec.vm), defines=True)
         target.domains.add_domain(msgspec.structs.replace(domain, disks=disks, power=PowerState.PAUSED, reason="user"))
         target.files |= {new: self._node.files.get(old, 0) for old, new in spec.disks.items()}
         await transfer("confirm")

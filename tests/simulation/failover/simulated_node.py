@@ -22,10 +22,12 @@ from girginosvm.features.migration.reconciler import MigrationReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reconciler import ReplicaReconciler
+from girginosvm.features.uefi.reconciler import UefiReconciler
 from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
+from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
@@ -48,8 +50,9 @@ RECONCILERS = (
     ReplicaReconciler,
     MigrationReconciler,
     FailoverReconciler,
+    UefiReconciler,
 )
-READS = ("observe", "problem", "progress", "facts", "networks")
+READS = ("observe", "read_variables", "problem", "progress", "facts", "networks")
 COMMIT_TIMEOUT_S = 3
 
 
@@ -177,6 +180,7 @@ class SimulatedNode:
     async def _run_agent(self):
         drivers = {
             "domains": self.domains,
+            "firmware": FakeFirmwareStates(self.state, self.domains),
             "replicas": self.replicas,
             "leases": HostLeases(self.lease_files, self.frame_filter),
             "migrations": SimulatedMigrations(self),

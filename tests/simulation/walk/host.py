@@ -11,6 +11,7 @@ from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.settings import Settings
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.facts import FakeFacts
+from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
@@ -34,6 +35,7 @@ class Host:
         self.bridges, self.filter, self.facts = FakeBridges(state), FakeFilter(state), FakeFacts(state)
         self.routing, self.neighbours = FakeRouting(state), FakeNeighbours(state)
         self.devices, self.guest_agents = FakeDevices(state, self.domains), FakeGuestAgents(state, self.domains)
+        self.firmware = FakeFirmwareStates(state, self.domains)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
         self.open_for_agent()
 

@@ -6,7 +6,8 @@ import pytest
 
 from girginosvm.core.host.host_types import Acceleration
 from girginosvm.core.texts.messages import Message
-from girginosvm.hypervisor.libvirt.facts import cpu_model, efi_descriptors, os_name
+from girginosvm.hypervisor.firmware.descriptors import efi_descriptors
+from girginosvm.hypervisor.libvirt.facts import cpu_model, os_name
 from girginosvm.hypervisor.libvirt.kvm_probe import boot_sector, probe_kvm
 
 

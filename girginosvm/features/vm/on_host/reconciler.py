@@ -16,10 +16,11 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Problem, Unavailable
-from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.host_types import Firmware, ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
+from girginosvm.features.uefi.transfer import report_last_variables
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.host_state import HostState, observe_host, pools_in_use
@@ -296,6 +297,8 @@ class VmReconciler:
         stopped = state.unreported_stop
         if stopped is not None and stopped.power != report.state:
             await self._context.propose(build_report(vm, stopped, node=self._context.node))
+        if vm.firmware == Firmware.UEFI and report.state == PowerState.STOPPED:
+            await report_last_variables(self._context, vm.id)
         await self._context.propose(report)
         state.step = report.step
         if state.unreported_stop is stopped:

@@ -12,6 +12,7 @@ from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, 
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
+from girginosvm.features.uefi import transfer as uefi
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
@@ -90,10 +91,11 @@ class StepExecutor:
             case plans.EnsureSeed():
                 await self._context.host.seeds.ensure(self._seed_spec(vm))
             case plans.Define():
-                await domains.define(self.domain_spec(vm))
+                await self._define(vm)
             case plans.Adopt():
                 await domains.adopt(vm.id, generation=generation)
             case plans.Start():
+                await self._restore_variables(vm)
                 await domains.start(vm.id, generation=generation, reboots=vm.reboot_requests)
             case plans.Shutdown():
                 await domains.shutdown(vm.id, generation=generation)
@@ -106,6 +108,16 @@ class StepExecutor:
                 await domains.undefine(vm.id, generation=generation, keep_tpm=vm.deletion == "keep")
             case plans.RemoveFiles(paths):
                 await self._remove_files(vm, paths)
+
+    async def _define(self, vm: DesiredVm) -> None:
+        if vm.firmware == Firmware.UEFI:
+            await uefi.set_outdated_variables_aside(self._context, vm.id)
+        await self._context.host.domains.define(self.domain_spec(vm))
+        await self._restore_variables(vm)
+
+    async def _restore_variables(self, vm: DesiredVm) -> None:
+        if vm.firmware == Firmware.UEFI:
+            await uefi.restore_variables(self._context, vm.id)
 
     async def _remove_files(self, vm: DesiredVm, disks: tuple[str, ...]) -> None:
         for path in (*disks, *vm.memory_files):

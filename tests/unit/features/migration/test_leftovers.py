@@ -30,6 +30,9 @@ def move_vm(engine, tmp_path):
     harness = ReconcilerHarness(engine, tmp_path)
     left = ObservedDomain(id=vm, name="web", managed=True, generation=1, power=PowerState.STOPPED, reason="migrated")
     FakeDomains(harness.host.state).add_domain(left)
+    for section in ("uefi_variables", "tpms"):
+        with harness.host.state.edit(section) as files:
+            files[vm] = "keys"
     return harness, vm
 
 
@@ -50,7 +53,7 @@ async def test_tpm_and_uefi_variables_are_kept_together_with_the_disks(engine, t
     await delete_leftover(harness)
     assert await harness.host.domains.observe() == ()
     assert bool(ListDisks().fetch(engine.reader).items) == is_target_lost
-    assert (vm in harness.host.state.section("kept_firmware_state")) == is_target_lost
+    assert [vm in harness.host.state.section(name) for name in ("uefi_variables", "tpms")] == [is_target_lost] * 2
 
 
 async def test_slow_source_retains_no_disk_of_vm_that_has_run_on_the_target_and_was_purged(engine, tmp_path):

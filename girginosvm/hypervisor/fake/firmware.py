@@ -1,0 +1,60 @@
+"""The driver ``FirmwareStates`` of the fake host. ``guest_state.py`` describes its sections."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from girginosvm.core.errors import HostError, PreconditionFailed
+from girginosvm.core.host.host_types import Firmware, ObservedDomain
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.state import FakeHostState
+
+
+class FakeFirmwareStates:
+    """The interface ``FirmwareStates``."""
+
+    def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
+        self._state, self._domains = state, domains
+
+    async def read_variables(self, vm: str, *, generation: int) -> bytes | None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.read_variables")
+        domain = self._require_definition(vm)
+        if domain.generation != generation:
+            detail = f"the host has generation {domain.generation} of {domain.name}, not {generation}"
+            raise PreconditionFailed("generation-stale", detail)
+        variables = self._state.section("uefi_variables").get(vm)
+        return str(variables).encode() if variables and domain.firmware is Firmware.UEFI else None
+
+    async def restore_variables(self, vm: str, variables: bytes) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.restore_variables")
+        if self._require_definition(vm).firmware is Firmware.UEFI and not self._domains.has_guest(vm):
+            with self._state.edit("uefi_variables") as files:
+                files.setdefault(vm, variables.decode())
+
+    async def set_variables_aside(self, vm: str, directory: Path, *, generation: int) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.set_variables_aside")
+        domain = self._domains.definition(vm)
+        if domain is None or not domain.managed or domain.generation > generation or self._domains.has_guest(vm):
+            return
+        with self._state.edit("uefi_variables") as files:
+            if vm in files:
+                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+                (directory / f"{domain.name}_VARS.fd").write_text(files.pop(vm), encoding="utf-8")
+
+    async def copy(self, vm: str, clone: str) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.copy")
+        have_uefi = {self._require_definition(each).firmware for each in (vm, clone)} == {Firmware.UEFI}
+        for section in ("uefi_variables", "tpms") if have_uefi else ("tpms",):
+            with self._state.edit(section) as files:
+                if vm in files:
+                    files[clone] = files[vm]
+
+    def _require_definition(self, vm: str) -> ObservedDomain:
+        domain = self._domains.definition(vm)
+        if domain is None:
+            raise HostError("domain-missing", f"libvirt on this host has no VM {vm}")
+        return domain

@@ -1,0 +1,84 @@
+"""Finds, reads, copies and deletes the files in which libvirt keeps the UEFI variables and the TPM of a VM."""
+
+from __future__ import annotations
+
+import glob
+import os
+import shutil
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.system.durable_files import fsync_path, write_file
+from girginosvm.hypervisor.storage.qemu_img import qemu_img
+
+VARIABLES_DIRECTORY: Final = Path("/var/lib/libvirt/qemu/nvram")
+TPM_DIRECTORY: Final = Path("/var/lib/libvirt/swtpm")
+_MAX_IMAGE_BYTES: Final = 64 * MIB
+
+
+def variable_files(directory: Path, domain_name: str) -> list[Path]:
+    """Return the files with the variables of a domain, whatever its present firmware is."""
+    return sorted(directory.glob(f"{glob.escape(domain_name)}_VARS.*"))
+
+
+def _format_of(path: Path) -> str:
+    """libvirt and the packages of OVMF name a file after its format. Its content is the guest's, and proves nothing."""
+    return "qcow2" if path.suffix == ".qcow2" else "raw"
+
+
+async def read_image(path: Path) -> bytes:
+    """Return the flash image in a file, also while QEMU has it open."""
+    if _format_of(path) == "raw":
+        return path.read_bytes()
+    with tempfile.TemporaryDirectory() as directory:
+        raw = Path(directory, "image.fd")
+        await _convert(path, raw)
+        return raw.read_bytes()
+
+
+async def encode_image(image: bytes, path: Path) -> bytes:
+    """Return the content that the file ``path`` needs to have this flash image."""
+    if _format_of(path) == "raw":
+        return image
+    with tempfile.TemporaryDirectory() as directory:
+        raw, converted = Path(directory, "image.fd"), Path(directory, "image.qcow2")
+        raw.write_bytes(image)
+        await _convert(raw, converted)
+        return converted.read_bytes()
+
+
+async def _convert(source: Path, target: Path) -> None:
+    formats = ("-f", _format_of(source), "-O", _format_of(target))
+    await qemu_img("convert", "-U", *formats, str(source), str(target), writes_bytes=_MAX_IMAGE_BYTES)
+
+
+def write_variable_file(path: Path, content: bytes) -> None:
+    """Replace the file at once. Like its directory, it belongs to QEMU's user."""
+    temporary = path.with_name(f".{path.name}")
+    temporary.unlink(missing_ok=True)
+    write_file(temporary, content)
+    _copy_owner(path.parent, temporary)
+    temporary.rename(path)
+    fsync_path(path.parent)
+
+
+def copy_tpm(source: Path, target: Path) -> None:
+    """Replace the state of a TPM by that of another. swtpm replaces its files at once, so it may be running."""
+    shutil.rmtree(target, ignore_errors=True)
+    for directory in (source, *source.glob("*/")):
+        copy = target / directory.relative_to(source)
+        copy.mkdir(mode=0o700)
+        _copy_owner(directory, copy)
+        shutil.copymode(directory, copy)
+        for file in directory.glob("tpm*-00.*"):  # not its lock and its temporary files
+            write_file(copy / file.name, file.read_bytes())
+            _copy_owner(file, copy / file.name)
+        fsync_path(copy)
+        fsync_path(copy.parent)
+
+
+def _copy_owner(source: Path, target: Path) -> None:
+    status = source.stat()
+    os.chown(target, status.st_uid, status.st_gid, follow_symlinks=False)

@@ -1,0 +1,91 @@
+"""Reads the UEFI variables out of the flash image of one firmware build, and writes them into that of another. Pure.
+
+Builds of OVMF differ in the size of their images, but not in the records of the variables. The format is that of
+EDK II: a firmware volume (PI specification, volume 3) that begins with a store of authenticated variables
+(``VariableFormat.h``). A guest can write anything into its image, so every size is checked.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Final
+from uuid import UUID
+
+from girginosvm.core.errors import HostError
+
+_VOLUME: Final = struct.Struct("<40x4s4xH")  # signature, size of the header
+_STORE: Final = struct.Struct("<16sI8x")  # signature, size with this header
+_VARIABLE: Final = struct.Struct("<HB33xII16s")  # start mark, state, size of the name, size of the data, vendor
+_STORE_SIGNATURE: Final = UUID("aaf32c78-947b-439a-a180-2e144ec37792").bytes_le
+_START_MARK: Final = 0x55AA
+_STATE_OFFSET: Final = 2
+# The firmware changes a variable by marking its record as being replaced, and appending a new one.
+_ADDED: Final = 0x3F
+_BEING_REPLACED: Final = 0x3E
+_ERASED: Final = b"\xff"
+_UNWRITTEN_SIZE: Final = 0xFFFFFFFF
+_ALIGNMENT: Final = 4
+
+
+def read_variables(image: bytes) -> bytes:
+    """Return the records of the current variables, sorted, so that equal variables give equal bytes.
+
+    Raises HostError ``uefi-variables-unusable`` for an image of another format."""
+    start, end = _find_store(image)
+    records: dict[int, dict[bytes, bytes]] = {_ADDED: {}, _BEING_REPLACED: {}}
+    for state, key, record in _records(image[start:end]):
+        if state in records:
+            records[state][key] = record[:_STATE_OFFSET] + bytes([_ADDED]) + record[_STATE_OFFSET + 1 :]
+    current = records[_BEING_REPLACED] | records[_ADDED]
+    return b"".join(current[key].ljust(_aligned(len(current[key])), _ERASED) for key in sorted(current))
+
+
+def write_variables(template: bytes, variables: bytes) -> bytes:
+    """Return ``template`` with these variables in place of its own, so that a key that the guest has deleted stays so.
+
+    Raises HostError ``uefi-variables-unusable`` if they do not fit."""
+    start, end = _find_store(template)
+    if len(variables) > end - start:
+        detail = f"the UEFI variables need {len(variables)} bytes, and this host's firmware has room for {end - start}"
+        raise HostError("uefi-variables-unusable", detail)
+    return template[:start] + variables.ljust(end - start, _ERASED) + template[end:]
+
+
+def _find_store(image: bytes) -> tuple[int, int]:
+    """Return where the records begin, and where the room for them ends."""
+    try:
+        volume_signature, offset = _VOLUME.unpack_from(image)
+        store_signature, size = _STORE.unpack_from(image, offset)
+    except struct.error as error:
+        raise _unknown_format() from error
+    is_known = (volume_signature, store_signature) == (b"_FVH", _STORE_SIGNATURE)
+    if not is_known or not _STORE.size <= size <= len(image) - offset:
+        raise _unknown_format()
+    return offset + _STORE.size, offset + size
+
+
+def _unknown_format() -> HostError:
+    return HostError("uefi-variables-unusable", "the file of the UEFI variables is damaged, or of an unknown format")
+
+
+def _records(store: bytes) -> Iterator[tuple[int, bytes, bytes]]:
+    """Yield the state, the vendor with the name, and all bytes of each record."""
+    offset = 0
+    while offset + _VARIABLE.size <= len(store):
+        mark, state, name_size, data_size, vendor = _VARIABLE.unpack_from(store, offset)
+        if mark != _START_MARK:
+            return
+        name_offset = offset + _VARIABLE.size
+        if state == _ERASED[0] or _UNWRITTEN_SIZE in (name_size, data_size):  # a power failure has cut the header off
+            offset = name_offset
+            continue
+        end = name_offset + name_size + data_size
+        if end > len(store):
+            return
+        yield state, vendor + store[name_offset : name_offset + name_size], store[offset:end]
+        offset = _aligned(end)
+
+
+def _aligned(size: int) -> int:
+    return size + -size % _ALIGNMENT

@@ -95,6 +95,7 @@ export default {
   "title.cpu-incompatible": "Düğümün işlemcisi veya QEMU sürümü sanal makineye uygun değil",
   "title.cpu-model-unknown": "İşlemci modelini hiçbir düğüm desteklemiyor",
   "title.machine-type-unknown": "Makine türünü hiçbir düğüm desteklemiyor",
+  "title.uefi-variables-unusable": "Sanal makinenin UEFI değişkenleri kullanılamıyor",
   "title.firmware-missing": "Sanal makinenin aygıt yazılımı hiçbir düğümde yok",
   "title.foreign-missing": "Yönetilmeyen sanal makine bulunamadı",
   "title.foreign-twice": "Yönetilmeyen sanal makine birden çok düğümde görünüyor",

@@ -4,6 +4,7 @@
 SENT_BY_NODES = {
     *("FoundCluster", "DescribeMember", "RecordJoinToken", "AdmitMember", "BringVm", "ImportDisk", "ReportAway"),
     *("ReportNode", "ReportProcessor", "ReportPool", "ReportDisk", "RecordImage", "ReportImage"),
+    "ReportUefiVariables",
     *("ReportVm", "ReportForeign", "ReportDiskSizes", "ReportTask", "RunSchedule"),
     "ReportAcceptance",
     *("ReportFirewalls", "ReportAnnouncement"),

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from girginosvm.features.ha.commands import RecoverReplicas
 from girginosvm.features.network.commands import AddNetwork
+from tests.simulation.failover.disk_faults import break_disk, fill_pool, lose_all_power, repair_disk
 from tests.support.member_records import FIRST, SECOND
 
 BETWEEN_NODES = ("drbd", "lease", "migration")
+_NEEDS_USER = """SELECT 1 FROM replica_found JOIN replica USING (vm, node)
+  WHERE problem_code = 'replica-detached' AND disk = 'missing' AND NOT attach_requested"""
 
 
 def isolate(node):
@@ -43,6 +47,8 @@ _NODE_FAULTS = {
     "proposals-lost": lambda node: _cut(f"{node.id} proposals")(node.cluster),
     "log-stalled": lambda node: _cut(f"{node.id} log")(node.cluster),
     "drbd-programs-fail": lambda node: setattr(node.state, "broken", ("replicas.",)),
+    "disk-error": break_disk,
+    "pool-full": fill_pool,
     "clock-jumps": lambda node: setattr(node, "wall_offset_ms", 3_600_000),
 }
 FAULTS = {
@@ -53,12 +59,14 @@ FAULTS = {
     "no-leader": _cut(FIRST, SECOND),
     "all-links": _cut(FIRST, SECOND, *BETWEEN_NODES),
     "witness-power": lambda cluster: setattr(cluster, "witness_is_on", False),
+    "both-power": lose_all_power,
     "late-entries": _delay_entries,
 }
 
 
 def repair_node(node):
     node.agent_hangs, node.state.broken, node.wall_offset_ms = False, (), 0
+    repair_disk(node)
     node.start()
 
 
@@ -75,9 +83,14 @@ def add_routed_network(cluster):
 
 
 async def check_recovery(cluster, vm, *, replicated=True):
-    """After the repair, and without a user, the VM runs where the log has it, writes, and is protected again."""
+    """After the repair the VM runs where the log has it, writes, and is protected again, with two equal copies.
+
+    It needs no user, except for a copy that is reported with an error of its disk.
+    """
 
     def has_recovered():
+        if cluster.value(_NEEDS_USER):
+            cluster.run(RecoverReplicas(vm=vm))
         running = [node.id for node in cluster.nodes if node.domain(vm)]
         return (
             running == [cluster.value("SELECT node FROM vm WHERE id = ?", vm)]
@@ -85,6 +98,7 @@ async def check_recovery(cluster, vm, *, replicated=True):
             and cluster.is_idle()
             and all(node.domain(vm) or not node.answered_addresses() for node in cluster.nodes)
             and (not replicated or cluster.is_protected(vm))
+            and all(copy.disk == "up-to-date" for copy in cluster.links[vm].read().copies.values())
             and not any(copy.two_primaries for copy in cluster.links[vm].read().copies.values())
         )
 

@@ -7,6 +7,7 @@ may be added long after its sender has given up.
 from __future__ import annotations
 
 import asyncio
+import errno
 import random
 import tempfile
 from collections import defaultdict
@@ -191,23 +192,46 @@ class SimulatedCluster:
 
     def _run_guests(self):
         """Check the promises. A write is acknowledged when a guest that has its network has completed it."""
-        for vm, last in self.acknowledged.items():
+        for vm in self.acknowledged:
             nodes = self.answering(vm)
             if len(nodes) > 1 or self._has_two_proxies(vm):
                 self.violation = self.violation or f"two hosts answer at {self.now_s:.2f}"
             for node in nodes:
                 path = node.domain(vm)["live"]["disks"][0]["path"]
                 is_replicated = path.startswith("/dev/drbd")
-                found = int(node.replicas.read(vm) or 0) if is_replicated else node.files.get(path, 0)
-                if found < last:
-                    self.violation = self.violation or f"lost writes at {self.now_s:.2f}: {found} instead of {last}"
-                if not is_replicated:
-                    node.files[path] = found + 1
-                elif self.links[vm].read().copies[node.id].suspended:
-                    continue
+                if is_replicated:
+                    self._count_on_replicas(node, vm)
                 else:
-                    node.replicas.write(vm, str(found + 1))
-                self.acknowledged[vm] = found + 1
+                    self._check_value(vm, node.files.get(path, 0))
+                    self.acknowledged[vm] = node.files[path] = node.files.get(path, 0) + 1
+            self._check_copies(vm)
+
+    def _count_on_replicas(self, node, vm):
+        try:
+            found = int(node.replicas.read(vm) or 0)
+            self._check_value(vm, found)
+            node.replicas.write(vm, str(found + 1))
+        except BlockingIOError:  # the guest waits for its write
+            return
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            node.domains.pause(vm, reason="ioerror")
+        else:
+            self.acknowledged[vm] = found + 1
+
+    def _check_value(self, vm, found):
+        if found < (last := self.acknowledged[vm]):
+            self.violation = self.violation or f"lost writes at {self.now_s:.2f}: {found} instead of {last}"
+
+    def _check_copies(self, vm):
+        """Check that some copy has the last write, even if it is detached or its host is off."""
+        copies, last = self.links[vm].read().copies.values() if vm in self.links else (), self.acknowledged[vm]
+        newest = max((int(copy.content or 0) for copy in copies), default=last)
+        if newest == last - 1 and any(copy.has_lost_cache and not copy.up for copy in copies):
+            self.acknowledged[vm] = newest  # the write was only in that cache, so nothing could have saved it
+        elif newest < last:
+            self.violation = self.violation or f"the only current copy is gone at {self.now_s:.2f}"
 
 
 def simulate(scenario, seed=1):

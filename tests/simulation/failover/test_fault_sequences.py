@@ -9,6 +9,7 @@ from functools import cache, partial
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.features.ha.commands import RecoverReplicas
 from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.ipam.announcements import AnnounceVm
@@ -79,9 +80,11 @@ def test_each_fault_after_each_step_keeps_promises(procedure, fault):
 async def cause_random_faults(cluster):
     (vm, network), random = await create_vm_with_two_interfaces(cluster), cluster.random
     requests = (
-        *(MigrateVm(vm=vm), MigrateVm(vm=vm), ArmHa(), ArmHa(), DisarmHa(), EndHold(vm=vm)),
+        *(MigrateVm(vm=vm), MigrateVm(vm=vm), ArmHa(), ArmHa(), DisarmHa(), EndHold(vm=vm), RecoverReplicas()),
         *(AddInterface(vm=vm, network=network), RemoveInterface(vm=vm, number=1), AnnounceVm(vm=vm)),
     )
+
+    cluster.links[vm].read().marks_failed_copies = True  # see the limits in docs/failover.md
 
     def send_request():
         for node in filter(cluster.reaches_leader, cluster.nodes):

@@ -44,7 +44,7 @@ def test_vm_of_failed_host_starts_on_standby_node(fault):
     simulate(scenario)
 
 
-@pytest.mark.parametrize("fault", sorted(FAULTS.keys() - {*HOST_FAILURES, "all-links"}))
+@pytest.mark.parametrize("fault", sorted(FAULTS.keys() - {*HOST_FAILURES, "both-power", "all-links"}))
 def test_other_fault_neither_moves_nor_disconnects_vm(fault):
     async def scenario(cluster):
         vm = await cluster.create_vm()
@@ -283,7 +283,10 @@ def test_recovery_of_cluster_starts_no_vm_and_lets_running_ones_continue(survivo
 def test_guest_that_a_full_pool_has_paused_continues_on_its_node():
     async def scenario(cluster):
         vm = await cluster.create_vm()
-        cluster.first.domain(vm).update(power="paused", reason="ioerror")
+        for fault in ("first-pool-full", "second-pool-full"):
+            FAULTS[fault](cluster)
+        await cluster.run_for(10)
+        assert cluster.answering(vm) == []
         await check_recovery(cluster, vm)
         assert (cluster.answering(vm), cluster.reasons(vm)) == ([cluster.first], [])
 

@@ -197,10 +197,12 @@ def test_killed_agent_leaves_one_vm_that_never_reboots(migration: Migration, sid
         ("target", "replicas.set_fencing:after"),
     ],
 )
-def test_agent_that_is_killed_between_stages_completes_migration(migration: Migration, side: str, step: str) -> None:
+def test_agent_that_is_killed_between_stages_leaves_one_vm(migration: Migration, side: str, step: str) -> None:
     node = getattr(migration, side)
     node.fuse.write_text(f"agent/{step}")
     migration.start()
     migration.restart_agent(node)
     assert not node.fuse.exists()
-    assert migration.check_result(may_reboot=False)
+    has_moved = migration.check_result(may_reboot=False)
+    # A source that starts again gives the migration up if the target is ready by then.
+    assert has_moved or (side, step) == ("source", "replicas.set_fencing:after")

@@ -84,6 +84,17 @@ class Choices:
     def snapshots(self, vm):
         return [snapshot.name for snapshot in self.cluster.list("ListSnapshots", vm=vm.id)]
 
+    def has_lost_cache(self, vm):
+        """Whether a power loss has cost a copy of a VM's disks a write, which a user who promotes it would give up."""
+        return any(copy.has_lost_cache for copy in self._copies(vm))
+
+    def has_failed_copy(self, vm):
+        return any(copy.fails or copy.disk == "missing" for copy in self._copies(vm))
+
+    def _copies(self, vm):
+        links = self._run.world.links
+        return links[vm.id].read().copies.values() if vm.id in links else ()
+
     def _prefer_recent(self, items):
         recent = [item for item in items if getattr(item, "name", "") in self._recent]
         return self.one(*(recent if recent and self.chance(0.6) else items))

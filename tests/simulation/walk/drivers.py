@@ -133,7 +133,10 @@ class Migrations(FakeMigrations):
         await super()._copy_disks(spec)
         for old, new in spec.disks.items():
             if old in used:
-                self._host.write(new.path, self._host.read(old))
+                try:
+                    self._host.write(new.path, self._host.read(old))
+                except OSError as error:  # no copy of the new, replicated disk works
+                    raise HostError("disk-copy-failed", str(error)) from error
 
 
 class Images:

@@ -18,6 +18,7 @@ from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from tests.simulation.walk import drivers
+from tests.support.fake_network import forget_network
 
 
 class Host:
@@ -62,7 +63,8 @@ class Host:
     def read(self, path):
         """The content of a disk; None if it does not exist."""
         if resource := self.replicas.find(path):
-            copy = self._world.links[resource["vm"]].read().copies[resource["node"]]
+            link = self._world.links[resource["vm"]].read()
+            copy, *_ = (*link.current_copies(resource["node"]), link.copies[resource["node"]])
             return msgspec.json.decode(copy.content or "{}").get(path, "")
         path = self.path(path)
         return self.state.section("contents").get(path, "") if path in self.state.section("volumes") else None
@@ -75,12 +77,21 @@ class Host:
         elif self.path(path) in self.state.section("volumes"):
             self.state.section("contents")[self.path(path)] = content
 
+    def repair_copies(self):
+        """Let the volumes below replicated disks work again. That attaches nothing."""
+        for resource in self.state.section("replicas").values():
+            with self._world.links[resource["vm"]].edit() as link:
+                link.copies[resource["node"]].fails = False
+
     def lose_power(self):
         for vm in list(self.state.section("domains")):
             if self.guest(vm):
                 self.domains.kill(vm, reason="unknown")
         for resource in self.state.section("replicas").values():
             with self._world.links[resource["vm"]].edit() as link:
-                link.copies[resource["node"]].up = False
-        self.state.section("leases").clear()
+                copy = link.copies[resource["node"]]
+                if len(link.current_copies(resource["node"])) < 2:
+                    copy.flushed = None  # no software could save a write that is only in this cache
+                copy.up = False
+        forget_network(self.state)
         shutil.rmtree(self.settings.path("leases"), ignore_errors=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
+import errno
 import itertools
 from collections import defaultdict
 
@@ -49,9 +49,16 @@ class Markers:
             if host.path(listed.path) not in used:  # it is being added, or the guest has ejected it
                 continue
             marker = f"{vm.name}/{listed.number}#{next(self._numbers)}"
-            with contextlib.suppress(BlockingIOError):  # DRBD has suspended the write: the guest still waits for it
+            try:
                 host.write(listed.path, marker)
-                self._set(vm.id, self._states[vm.id] | {listed.number: {marker}})
+            except BlockingIOError:  # DRBD has suspended the write: the guest still waits for it
+                continue
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+                host.domains.pause(vm.id, reason="ioerror")
+                return
+            self._set(vm.id, self._states[vm.id] | {listed.number: {marker}})
 
     def find_violations(self, cluster):
         """Compare all disks with the model. Call it when all operations have ended, and their events were read."""

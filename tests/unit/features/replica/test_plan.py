@@ -9,8 +9,10 @@ import pytest
 
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaNode, ReplicaSpec
+from girginosvm.features.replica.failures import Failure
 from girginosvm.features.replica.plan import (
     AllowTwoPrimaries,
+    ConfirmKept,
     Demote,
     DesiredReplica,
     EndProtection,
@@ -135,3 +137,50 @@ def test_lease_is_lifted_after_the_entry_and_before_the_slow_change_of_drbd() ->
     old = ObservedLease(spec=msgspec.structs.replace(DESIRED.lease, role="enforce"), renewed_ms=NOW_MS - 8000)
     expected = (EndProtection(True), ResumeWrites(), SetLease("request"), SetFencing(False))
     assert plan(desired, observed, old, LocalState(applied=SPEC), NOW_MS) == expected
+
+
+@pytest.mark.parametrize(
+    ("requested", "attempt", "failure", "attaches"),
+    [
+        (False, 1, Failure.ERROR, False),  # a failover or a migration has raised the attempt
+        (True, 1, Failure.ERROR, True),
+        (True, 0, Failure.ERROR, False),  # it has failed again
+        (None, 1, Failure.ERROR, True),  # below feature level 3
+        (None, 0, Failure.ERROR, False),
+        (False, 0, Failure.FULL, False),
+        (False, 0, Failure.WAS_FULL, True),
+    ],
+)
+def test_failed_copy_is_attached_once_for_each_request_or_when_there_is_space(
+    requested: bool | None, attempt: int, failure: Failure, attaches: bool
+) -> None:
+    desired = msgspec.structs.replace(DESIRED, attach_requested=requested, attempt=attempt)
+    observed = ObservedReplica(vm="v", primary=True, disk="missing", peers=(IN_SYNC,), has_failed=True)
+    state = LocalState(two_primaries=False, applied_attempt=0, failure=failure)
+    assert plan(desired, observed, ObservedLease(), state, NOW_MS) == ((Ensure(),) if attaches else ())
+
+
+def test_vm_with_one_failed_disk_writes_alone_to_the_others_only_in_order_to_stop() -> None:
+    away = (peer(connection="connecting", disk="unknown"),)
+    observed = ObservedReplica(
+        vm="v", primary=True, disk="missing", peers=away, fencing=True, suspended=True, has_failed=True
+    )
+    lease = ObservedLease(spec=msgspec.structs.replace(DESIRED.lease, role="enforce"))
+    state = LocalState(applied=SPEC, two_primaries=False, attempt=0, applied_attempt=0)
+    for is_stopping, expected in ((False, ()), (True, (EndProtection(False), ResumeWrites()))):
+        desired = msgspec.structs.replace(DESIRED, is_protected=True, is_stopping=is_stopping)
+        assert plan(desired, observed, lease, state, NOW_MS) == expected
+
+
+def test_copy_that_has_had_an_error_is_not_confirmed_by_a_secondary_without_a_disk() -> None:
+    assert steps(peer(disk="missing"), was_detached=True) == ()
+    assert steps(was_detached=True) == (EndProtection(True), Promote(False))
+
+
+def test_other_copy_of_deleted_vm_is_released_only_by_a_copy_that_has_all_data() -> None:
+    deleted = {"is_removed": True, "has_vm": False, "other_waits": True}
+    away, split = peer(connection="connecting", disk="unknown"), peer(connection="off", disk="unknown")
+    assert steps(**deleted) == steps(away, primary=True, **deleted) == (ConfirmKept(True), Remove())
+    for doubtful in (steps(away, **deleted), steps(split, primary=True, **deleted), steps(disk="missing", **deleted)):
+        assert doubtful == (ConfirmKept(False), Remove())
+    assert steps(is_removed=True, has_vm=False, waits_for_other=True) == ()

@@ -95,7 +95,7 @@ CREATE TABLE ha_policy (
 CREATE TABLE ha_vm (
   vm TEXT PRIMARY KEY, paused INTEGER NOT NULL DEFAULT 0, priority INTEGER NOT NULL DEFAULT 0,
   held_until_ms INTEGER NOT NULL DEFAULT 0, counted_from_ms INTEGER NOT NULL DEFAULT 0
-) STRICT, WITHOUT ROWID;
+, start_moves INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
 CREATE TABLE image (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, version TEXT NOT NULL,
   sha256 TEXT NOT NULL, size_bytes INTEGER NOT NULL, virtual_bytes INTEGER NOT NULL, format TEXT NOT NULL,
@@ -461,16 +461,23 @@ CREATE TRIGGER ha_running AFTER INSERT ON vm_found WHEN new.state = 'running' BE
   UPDATE ha_decision SET running_at_ms = new.at_ms WHERE action = 'failover' AND running_at_ms = 0
     AND number = (SELECT max(number) FROM ha_decision WHERE vm = new.vm);
 END;
+CREATE TRIGGER ha_started AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
+  UPDATE ha_vm SET start_moves = 0 WHERE vm = new.vm AND start_moves > 0;
+END;
 CREATE TABLE vm_found (
   vm TEXT PRIMARY KEY, state TEXT NOT NULL, reason TEXT NOT NULL, generation INTEGER NOT NULL,
   reboots INTEGER NOT NULL, acceleration TEXT NOT NULL, agent INTEGER NOT NULL, problem_code TEXT NOT NULL,
   problem TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_handover (vm TEXT PRIMARY KEY, needs_connection INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_home (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_leftover (
   node TEXT NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, generation INTEGER NOT NULL, disks TEXT NOT NULL,
   moved INTEGER NOT NULL, PRIMARY KEY (node, vm)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER handover_ended AFTER DELETE ON vm_migration BEGIN
+  DELETE FROM vm_handover WHERE vm = old.vm;
+END;
 CREATE TRIGGER migration_booked AFTER INSERT ON vm_migration BEGIN
   INSERT INTO node_load VALUES (new.target, new.memory_bytes, new.vcpu, 0) ON CONFLICT DO UPDATE SET
     memory_bytes = memory_bytes + excluded.memory_bytes, vcpus = vcpus + excluded.vcpus;

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
+from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy_commands import (
     ArmHa,
@@ -119,6 +120,7 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
         "failover",
     ] * 2
     log.run(EndHold(vm=vm), actor=ADA)
+    _hand_over(log, vm)
     log.run(DisarmHa(), actor=ADA)
 
 
@@ -138,6 +140,20 @@ def _report_variables(log: LogRecorder, vm: str) -> None:
     log.run(report(variables="sealed:1:x", digest="1"))
     log.run(report(problem="postponed"))
     log.expect_refusal("generation-stale", report(generation=1))
+
+
+def _hand_over(log: LogRecorder, vm: str) -> None:
+    """The VM does not start, and moves to the other node. It does not start there either, and a user moves it back."""
+    for node, standby in ((NODE, OTHER), (OTHER, NODE)):
+        _report_copies(log, vm)
+        failure = {"problem_code": "libvirt-refused", "problem": "QEMU has ended"}
+        log.run(ReportVm(vm=vm, node=node, state="stopped", **failure), node=node)
+        if node == NODE:
+            assert log.run(MoveAfterFailedStart(vm=vm, node=node, generation=_generation(log, vm)))["accepted"]
+        else:
+            log.run(MigrateVm(vm=vm), actor=ADA)
+        log.run(CompleteMigration(vm=vm, node=node, generation=_generation(log, vm)), node=node)
+        _confirm(log, vm, standby, leftover=node)
 
 
 def _report_copies(log: LogRecorder, vm: str, **fields: Any) -> None:

@@ -4,14 +4,16 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.ha import commands, failover, policy_commands, queries, schema
+from girginosvm.features.ha import commands, failed_starts, failover, policy_commands, queries, schema
 from girginosvm.features.replica.failover_policy import Policy
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.ha.reconciler import FailoverReconciler  # only the agent needs it
+    # only the agent needs them
+    from girginosvm.features.ha.failed_start_reconciler import FailedStartReconciler
+    from girginosvm.features.ha.reconciler import FailoverReconciler
 
-    return (FailoverReconciler(context),)
+    return (FailoverReconciler(context), FailedStartReconciler(context))
 
 
 MANIFEST: Final = Feature(
@@ -36,6 +38,7 @@ MANIFEST: Final = Feature(
         queries.ListDecisions,
         queries.ListFlaps,
         failover.DecideFailover,
+        failed_starts.MoveAfterFailedStart,
     ),
     schema=schema.CHANGES,
     holdings=(
@@ -57,6 +60,7 @@ MANIFEST: Final = Feature(
         "vm.priority-set": "VM {name} has the priority {priority} for failover",
         "vm.failed-over": "node {old} has failed; VM {name} starts on {node} with all its data",
         "vm.failover-held": "node {node} is unreachable, and VM {name} is not started elsewhere: {why}",
+        "vm.start-failed": "VM {name} fails over: {why}",
         "vm.flapping": "VM {name} has failed over {count} times within an hour; further failovers are on hold",
         "vm.hold-ended": "the hold on failovers of VM {name} was ended",
         "vm.replicas-asked": "replication of the disks of VM {name} on {nodes} was requested",

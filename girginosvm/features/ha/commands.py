@@ -11,8 +11,9 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha import legacy
 from girginosvm.features.ha.failover import take_over
+from girginosvm.features.ha.standby import choose_standby
 from girginosvm.features.migration.disks import target_path
-from girginosvm.features.migration.start import choose_node, start_disk_copy
+from girginosvm.features.migration.start import start_disk_copy
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import creation
@@ -108,13 +109,13 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         return start_disk_copy(tx, row, kind="vm.replicate")
 
     def _choose_standby(self, tx: Tx, row: Vm) -> str:
-        """Choose the node for the second copy, and book the VM's dedicated cores there.
+        """Choose the node for the second copy.
 
         A failover only boots the VM there, but the standby node is also the only target of a migration. So its
         processor must allow a live migration, unless ``failover_only`` is set.
         """
         try:
-            return choose_node(tx, row, target=self.target, live=not self.failover_only).node
+            return choose_standby(tx, row, target=self.target, live=not self.failover_only)
         except Conflict as conflict:
             if conflict.code != "cpu-incompatible" or self.failover_only:
                 raise

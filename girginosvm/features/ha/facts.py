@@ -68,7 +68,8 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
     Only the standby node knows its leases. ``taken_bytes`` is the memory there that other VMs would get first.
     """
     failed = db.all(
-        "SELECT DISTINCT node FROM ha_decision WHERE action = 'failover' AND at_ms > ? AND node <> ? ORDER BY node",
+        "SELECT DISTINCT node FROM ha_decision WHERE action = 'failover' AND unreachable_at_ms > 0 AND at_ms > ? "
+        "AND node <> ? ORDER BY node",
         (now_ms - _RATE_WINDOW_MS, row.node_name),
     )
     missing = missing_settings(host_processor(db, row.standby), processors.get_settings(db, row.id))
@@ -105,7 +106,7 @@ def _complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> Fa
     return msgspec.structs.replace(
         facts,
         was_in_sync=not wrote_alone,
-        absent_voters="",
+        absent_voters=db.value("SELECT absent_voters FROM replica_set WHERE vm = ?", (row.id,)),
     )
 
 

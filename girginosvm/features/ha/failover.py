@@ -68,7 +68,8 @@ class DecideFailover(Command, frozen=True, kw_only=True):
         decision = decide(facts, policy)
         if is_recorded(tx, row, decision):
             return {"action": decision.action}
-        self._record(tx, row, facts, decision, policy)
+        contact_at_ms = tx.log_time_ms + self.lease_left_ms - policy.stale_after_s * 1000 if facts.protected else 0
+        record_decision(tx, row, facts, decision, contact_at_ms=contact_at_ms)
         if decision.action == "failover":
             self._fail_over(tx, row, policy)
         elif decision.action == "hold" and facts.running:
@@ -76,33 +77,40 @@ class DecideFailover(Command, frozen=True, kw_only=True):
             tx.event("vm.failover-held", "vm", self.vm, text)
         return {"action": decision.action}
 
-    def _record(self, tx: Tx, row: WatchedVm, facts: FailoverFacts, decision: Decision, policy: Policy) -> None:
-        number = (tx.value("SELECT max(number) FROM ha_decision") or 0) + 1
-        tx.execute("DELETE FROM ha_decision WHERE number <= ?", (number - KEPT_DECISIONS,))
-        tx.insert(
-            "ha_decision",
-            number=number,
-            created_index=tx.index,
-            vm=self.vm,
-            name=row.name,
-            node=facts.node,
-            standby=facts.standby,
-            action=decision.action,
-            reason=msgspec.json.encode(decision.reason).decode(),
-            facts=msgspec.json.encode(facts).decode(),
-            contact_at_ms=tx.log_time_ms + self.lease_left_ms - policy.stale_after_s * 1000 if facts.protected else 0,
-            unreachable_at_ms=row.unreachable_at_ms,
-            at_ms=tx.log_time_ms,
-        )
-
     def _fail_over(self, tx: Tx, row: WatchedVm, policy: Policy) -> None:
         text = event_text("vm.failed-over", name=row.name, node=row.standby_name, old=row.node_name)
         tx.event("vm.failed-over", "vm", self.vm, text)
         take_over(tx, get_vm(tx, self.vm), self.node, kind="vm.failover", force=False)
-        count = recent_failovers(tx, row, tx.log_time_ms)
-        if count >= policy.flap_threshold:
-            change_vm(tx, self.vm, held_until_ms=tx.log_time_ms + policy.flap_cooldown_s * 1000)
-            tx.event("vm.flapping", "vm", self.vm, event_text("vm.flapping", name=row.name, count=count))
+        count_failover(tx, row, policy)
+
+
+def record_decision(tx: Tx, row: WatchedVm, facts: FailoverFacts, decision: Decision, *, contact_at_ms: int) -> None:
+    """Add a decision to the history. ``contact_at_ms`` is when the outage began, or 0 if that is not known."""
+    number = (tx.value("SELECT max(number) FROM ha_decision") or 0) + 1
+    tx.execute("DELETE FROM ha_decision WHERE number <= ?", (number - KEPT_DECISIONS,))
+    tx.insert(
+        "ha_decision",
+        number=number,
+        created_index=tx.index,
+        vm=row.id,
+        name=row.name,
+        node=facts.node,
+        standby=facts.standby,
+        action=decision.action,
+        reason=msgspec.json.encode(decision.reason).decode(),
+        facts=msgspec.json.encode(facts).decode(),
+        contact_at_ms=contact_at_ms,
+        unreachable_at_ms=row.unreachable_at_ms or 0,
+        at_ms=tx.log_time_ms,
+    )
+
+
+def count_failover(tx: Tx, row: WatchedVm, policy: Policy) -> None:
+    """Put a VM on hold if the failover that was just recorded is one too many."""
+    count = recent_failovers(tx, row, tx.log_time_ms)
+    if count >= policy.flap_threshold:
+        change_vm(tx, row.id, held_until_ms=tx.log_time_ms + policy.flap_cooldown_s * 1000)
+        tx.event("vm.flapping", "vm", row.id, event_text("vm.flapping", name=row.name, count=count))
 
 
 def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:

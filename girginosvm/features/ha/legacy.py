@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
 from girginosvm.features.ha.decision import FailoverFacts
@@ -29,3 +31,13 @@ def power_after_takeover(tx: Tx, row: Vm) -> str:
 def has_lost_its_copy(tx: Tx, row: Vm) -> bool:
     """Take no VM over from a node that is online."""
     return False
+
+
+def failed_starts(db: Reader | Tx, node: str, vm: str = "") -> list[Any]:
+    """Move no VM because it does not start."""
+    return []
+
+
+def best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
+    """Choose the standby node as the node of a new VM."""
+    return suitable[0]

@@ -45,4 +45,15 @@ END;
 """,
         level=2,
     ),
+    # ``start_moves``: how often the VM has moved because it did not start, since it last ran.
+    SchemaChange(
+        2,
+        """
+ALTER TABLE ha_vm ADD COLUMN start_moves INTEGER NOT NULL DEFAULT 0;
+CREATE TRIGGER ha_started AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
+  UPDATE ha_vm SET start_moves = 0 WHERE vm = new.vm AND start_moves > 0;
+END;
+""",
+        level=3,
+    ),
 )

@@ -1,10 +1,13 @@
-"""Checks whether the standby node of a VM can run it now."""
+"""Chooses the standby node of a VM, and checks whether that node can run it now."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.ha import legacy
+from girginosvm.features.migration.start import place
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
@@ -18,7 +21,54 @@ from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.requirements import missing_firmware
 from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+class _Node(Record, frozen=True, kw_only=True):
+    """``taken_bytes``: the memory that the node would take over if the VM's failure domain failed."""
+
+    id: str
+    shares_domain: bool
+    usable_bytes: int
+    provisioned_bytes: int
+    taken_bytes: int
+
+
+_NODES: Final = """WITH fails_too(node) AS (SELECT ?1 UNION SELECT node FROM node_domain
+    WHERE domain <> '' AND domain = (SELECT domain FROM node_domain WHERE node = ?1))
+  SELECT node.id, node.id IN fails_too AS shares_domain, node.memory_bytes - reserve_bytes AS usable_bytes,
+    ifnull(load.memory_bytes, 0) AS provisioned_bytes,
+    (SELECT ifnull(sum(vm.memory_bytes), 0) FROM replica r JOIN vm ON vm.id = r.vm
+      WHERE r.node = node.id AND r.removing = 0 AND vm.node <> node.id AND vm.node IN fails_too) AS taken_bytes
+  FROM node LEFT JOIN node_load load ON load.node = node.id ORDER BY node.id"""
+
+
+def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool) -> str:
+    """Choose the node for the second copy, and book the VM's dedicated cores there. Raises the reason if there is none.
+
+    ``live`` says that the guest must be able to migrate to it.
+    """
+    result = place(tx, vm, group_members_by_node(tx, vm.project, vm.anti_affinity), target=target, live=live)
+    standby = _best_standby(tx, vm, [candidate.node for candidate in result.candidates if not candidate.code])
+    pinnings.book(tx, vm.id, standby, pinnings.demand_of(tx, vm))
+    return standby
+
+
+@since(level=3, before=legacy.best_standby)
+def _best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
+    """Prefer a node that has the memory for all VMs that it would take over together with this one, then another
+    failure domain, then the fewest VMs and copies of the VM's anti-affinity group, then the most memory to spare."""
+    loads = {node.id: node for node in tx.load(_Node, _NODES, (vm.node,))}
+    members = group_members_by_node(tx, vm.project, vm.anti_affinity, with_copies=True)
+
+    def rank(node: str) -> tuple[bool, bool, int, int]:
+        load = loads[node]
+        spare_bytes = load.usable_bytes - load.provisioned_bytes - load.taken_bytes - vm.memory_bytes
+        return spare_bytes < 0, load.shares_domain, len(members.get(node, GroupMembers()).names), -spare_bytes
+
+    return min(suitable, key=rank)
 
 
 def unmet_needs(db: Reader | Tx, vm: Vm, standby: str) -> tuple[Message, ...]:

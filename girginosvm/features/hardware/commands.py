@@ -12,6 +12,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.hardware.plan_change import rebook
 from girginosvm.features.image import service as images
+from girginosvm.features.node import service as nodes
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import ProcessorSettings
@@ -21,11 +22,12 @@ from girginosvm.features.vm.capacity import require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Vm
-from girginosvm.features.vm.requirements import require_firmware, require_uefi
+from girginosvm.features.vm.requirements import missing_firmware, require_firmware, require_uefi
 from girginosvm.features.vm.rows import check_name_free
 from girginosvm.features.vm.service import get_vm, set_desired
 from girginosvm.features.vm_plan.service import Plan, get_plan
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _LABELS: Final = frozenset({"name", "tags", "notes", "external_id"})
 _LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
@@ -174,6 +176,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         require_uefi(firmware, options)
         require_cpus(tx, row, vcpu)
         require_capacity(tx, row, memory_bytes=0, firmware=self.firmware or "")
+        if firmware != row.firmware:
+            _require_firmware_on_standby(tx, row, firmware)
         return {"vcpu": vcpu, "memory_bytes": memory_bytes, "firmware": firmware}
 
     def _change_while_off(
@@ -256,3 +260,11 @@ def _require_firmware_on_all_nodes(tx: Tx, row: Vm, options: VmOptions) -> None:
         replicas.require_local_disks(tx, row, phrase("have a TPM"))
     for node in (row.node, *replicas.replica_nodes(tx, row.id)):
         require_firmware(tx, node, options)
+
+
+@since(level=3)
+def _require_firmware_on_standby(tx: Tx, row: Vm, firmware: str) -> None:
+    standby = replicas.other_node(tx, row.id, row.node)
+    if standby and (reason := missing_firmware(tx, standby, firmware, VmOptions())):
+        detail = phrase("node {node} {reason}", node=nodes.node_name(tx, standby), reason=reason.message)
+        raise Conflict("firmware-missing", detail)

@@ -10,6 +10,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.migration.handover import can_hand_over
 from girginosvm.features.migration.start import has_target, start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.records import cordons_of
@@ -27,12 +28,14 @@ RETRY_MS: Final = 10 * 60 * 1000
 VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
-  WHERE {{condition}} AND vm.power = 'on' AND vm.doomed = '' AND vm.adopted = 0 AND f.state = 'running'
-  AND f.generation = vm.generation AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
+  WHERE {{condition}} AND {{state}} AND vm.doomed = '' AND vm.adopted = 0
+  AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
   AND NOT ifnull((SELECT o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS}
     FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
     ORDER BY o.created_index DESC, o.id LIMIT 1), 0)
   ORDER BY vm.memory_bytes, vm.id"""
+_RUNNING: Final = "vm.power = 'on' AND f.state = 'running' AND f.generation = vm.generation"
+_OFF_AND_REPLICATED: Final = "f.state IN ('stopped', 'crashed') AND vm.id IN (SELECT vm FROM replica_set)"
 
 
 def is_evacuated(db: Reader | Tx, node: str) -> bool:
@@ -105,13 +108,20 @@ def next_moves(
 
 
 def vms_to_move(reader: Reader, node: str) -> list[Vm]:
-    """Return the running VMs that have to leave a node or to return to it, the smallest first."""
+    """Return the VMs that have to leave a node or to return to it: the running ones, the smallest first, and then the
+    replicated ones that are off."""
     if is_evacuated(reader, node):
-        return reader.load(Vm, _MOVABLE.format(condition="vm.node = ?"), (node,))
+        return _movable_vms(reader, "vm.node = ?", node)
     if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
         return []
     condition = "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?"
-    return reader.load(Vm, _MOVABLE.format(condition=condition), (node, node))
+    return _movable_vms(reader, condition, node, node)
+
+
+def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:
+    off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF_AND_REPLICATED), params)
+    running = reader.load(Vm, _MOVABLE.format(condition=condition, state=_RUNNING), params)
+    return [*running, *(row for row in off if can_hand_over(reader, row))]
 
 
 def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:

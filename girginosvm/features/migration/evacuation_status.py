@@ -11,7 +11,8 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.errors import Problem
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated
-from girginosvm.features.migration.start import address_conflict, placement_request, space_needed, standby_of
+from girginosvm.features.migration.handover import can_hand_over
+from girginosvm.features.migration.start import address_conflict, group_members, migration_request, space_needed
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import explain, main_reason, summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
@@ -19,7 +20,6 @@ from girginosvm.features.storage.space import with_space
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.responses import PlacementReason
-from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
 
 _MAX_LISTED: Final = 1000
@@ -151,7 +151,7 @@ def _without_migrations(reader: Reader, node: str, unmanaged: list[EvacuatedVm])
 def _vm_here(planner: _Planner, row: _ListedVm, *, is_evacuated: bool) -> EvacuatedVm:
     if row.target:
         return _evacuated_vm(row, "moving", _Reason(detail=f"to {row.target_name}"), other_node=row.target_name)
-    reason = _power_obstacle(row)
+    reason = planner.power_obstacle(row)
     if reason is None and not is_evacuated:
         reason = _Reason(code="not-evacuated", detail="the node is not being evacuated")
     reason = reason or planner.place(row)
@@ -163,7 +163,7 @@ def _vm_elsewhere(planner: _Planner, row: _ListedVm, node: str, *, returns: bool
     place = row.place
     if row.target == node:
         return _evacuated_vm(row, "arriving", _Reason(detail=f"from {place}"), other_node=place)
-    reason = _power_obstacle(row) or (planner.place(row, target=node) if returns and not row.target else None)
+    reason = planner.power_obstacle(row) or (planner.place(row, target=node) if returns and not row.target else None)
     return _evacuated_vm(
         row, "away", reason or _Reason(detail=f"on {place}, returns after the maintenance"), other_node=place
     )
@@ -202,12 +202,16 @@ class _Planner:
         self._disks: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by node and pool
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
+    def power_obstacle(self, row: _ListedVm) -> _Reason | None:
+        """Return why a VM cannot move in its present state. A replicated one can also move while it is off."""
+        moves_off = row.found_state in _OFF and not row.deletion and can_hand_over(self._reader, row)
+        return None if moves_off else _power_obstacle(row)
+
     def place(self, row: Vm, *, target: str = "") -> _Reason | None:
-        """Reserve a node for a running VM. Returns why the VM cannot move, or None if it can."""
-        target = target or standby_of(self._reader, row)
+        """Reserve a node for a VM. Returns why the VM cannot move, or None if it can."""
         try:
-            request = placement_request(self._reader, row, target=target)
-            needs = space_needed(self._reader, row, target=target)
+            request = migration_request(self._reader, row, target=target)
+            needs = space_needed(self._reader, row, target=request.node)
             request, pools = with_space(self._reader, request, needs, self._disks)
         except Problem as problem:
             return _Reason(code=problem.code, detail=problem.detail)
@@ -225,7 +229,7 @@ class _Planner:
         return None
 
     def _members(self, row: Vm) -> dict[str, GroupMembers]:
-        members = group_members_by_node(self._reader, row.project, row.anti_affinity)
+        members = group_members(self._reader, row)
         for (project, group, node), names in self._group_members.items():
             if (project, group) == (row.project, row.anti_affinity):
                 others = members.get(node, GroupMembers())

@@ -45,4 +45,5 @@ HOLDINGS: Final = (
         pool=Keep(),
         join=Copy(where="vm IN (SELECT vm FROM vm_migration WHERE source = target)"),
     ),
+    Holding("vm_handover", vm=Keep()),
 )

@@ -35,3 +35,8 @@ def is_source_silent(tx: Tx, migration: Migration) -> bool:
 def has_pool(tx: Tx, migration: Migration) -> bool:
     """Return True: the end of a migration whose pool was removed is refused."""
     return True
+
+
+def can_hand_over(db: Reader | Tx, row: Vm) -> bool:
+    """Move no VM that is off to another node."""
+    return False

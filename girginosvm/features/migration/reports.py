@@ -18,6 +18,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.migration import legacy
 from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
+from girginosvm.features.migration.handover import is_handed_over
 from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
@@ -125,7 +126,7 @@ def _usual_step(tx: Tx, row: Migration) -> Message:
 )
 class CompleteMigration(Command, frozen=True, kw_only=True):
     """Sent by the source when the VM is off there, and complete but paused on the target. A VM that only gets other
-    disks is paused or off, and its new disks are complete."""
+    disks is paused or off, and its new disks are complete. A replicated VM that is off needs only equal copies."""
 
     vm: VmId
     node: Node
@@ -138,7 +139,9 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm)
         generation, target = row.generation + 1, migration.target
         new, used_replicas = new_disks(tx, migration, row.generation), replicas.uses_replicas(tx, self.vm)
-        kind = LeftoverKind.DISKS_REPLACED if target == self.node else LeftoverKind.MOVED
+        is_handover = is_handed_over(tx, self.vm)
+        left = LeftoverKind.TAKEN_OVER if is_handover else LeftoverKind.MOVED
+        kind = LeftoverKind.DISKS_REPLACED if target == self.node else left
         _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
         move_snapshots(tx, self.vm, target, migration.pool, new_memory_paths(tx, migration, row.generation))
         rows.next_generation(tx, self.vm, node=target)
@@ -148,7 +151,9 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
             rows.move_disk(tx, self.vm, disk.number, disk.pool, disk.path, disk.format, is_whole=is_whole)
         removals.follow_vm(tx, self.vm)
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (self.vm, target))
-        if (observed := find_observed(tx, self.vm)) and observed.state != "stopped":
+        if is_handover:
+            rows.assume_state(tx, self.vm, "stopped", "migrated")
+        elif (observed := find_observed(tx, self.vm)) and observed.state != "stopped":
             rows.assume_state(tx, self.vm, "paused", "migration")
         operations.attribute_events(tx, self.vm, generation)
         if target == self.node:

@@ -1,4 +1,4 @@
-"""The table of the disks that a migration creates. ``vm_migration`` itself is one of the tables of VMs."""
+"""The tables with details of a migration. ``vm_migration`` itself is one of the tables of VMs."""
 
 from typing import Final
 
@@ -23,6 +23,18 @@ CREATE TRIGGER migration_disk_released AFTER DELETE ON vm_migration_disk BEGIN
 END;
 CREATE TRIGGER migration_disks_ended AFTER DELETE ON vm_migration BEGIN
   DELETE FROM vm_migration_disk WHERE vm = old.vm;
+END;
+""",
+        level=3,
+    ),
+    # The migrations that are handovers (``handover.py``). Without ``needs_connection`` the standby node is known to
+    # have every write, although the source cannot compare the copies.
+    SchemaChange(
+        2,
+        """
+CREATE TABLE vm_handover (vm TEXT PRIMARY KEY, needs_connection INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER handover_ended AFTER DELETE ON vm_migration BEGIN
+  DELETE FROM vm_handover WHERE vm = old.vm;
 END;
 """,
         level=3,

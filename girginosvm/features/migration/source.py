@@ -25,6 +25,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import NewDisk, new_disks
+from girginosvm.features.migration.handover import is_handed_over
 from girginosvm.features.migration.outcome import (
     TARGET_REMOVED,
     end_migration,
@@ -46,7 +47,7 @@ from girginosvm.features.migration.waits import (
     until_first_ends,
 )
 from girginosvm.features.pinning.service import tunings_on
-from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready
+from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready, why_not_released
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
@@ -62,6 +63,7 @@ _MAX_SYNC_CHECKS: Final = 60
 # half of the lowest bandwidth that a user can set.
 _STALL_LIMIT_MIN: Final = 10
 _SLOWEST_BYTES_PER_MIN: Final = 30 * MIB
+_HANDOVER_LIMIT_MIN: Final = 0.5
 _INTERRUPTED: Final = HostError("live-migration-failed", phrase("girginosvm or libvirt was restarted on the source"))
 
 
@@ -112,6 +114,9 @@ class MigrationSource:
 
     async def _send(self, row: Migration, steps: StepReporter) -> None:
         vm = row.vm
+        if await self._context.read(lambda reader: is_handed_over(reader, vm)):
+            await self._hand_over(row)
+            return
         if not await self._has_left(vm):
             try:
                 await self._copy(row, steps)
@@ -135,6 +140,29 @@ class MigrationSource:
         await propose_until_known(
             self._context, CompleteMigration(vm=vm, node=self._context.node, generation=row.generation)
         )
+
+    async def _hand_over(self, row: Migration) -> None:
+        """Complete the migration of a replicated VM that is off, as soon as this node has given its disks up."""
+        context, waiting = self._context, Stopwatch(self._context)
+        while not (reason := await self._reason_to_end(row)):
+            reason = await why_not_released(context, row.vm)
+            if reason is None:
+                await propose_until_known(
+                    context, CompleteMigration(vm=row.vm, node=context.node, generation=row.generation)
+                )
+                return
+            if waiting.minutes() >= _HANDOVER_LIMIT_MIN or await self._has_guest(row.vm):
+                break
+            await asyncio.sleep(CHECK_INTERVAL_S)
+        await end_migration(context, row, reason)
+
+    async def _has_guest(self, vm: str) -> bool:
+        """Whether libvirt shows a running guest. A handover does not depend on its answer."""
+        with contextlib.suppress(HostError, TimeoutError):
+            async with asyncio.timeout(_PROGRESS_INTERVAL_S):
+                domains = await self._context.host.domains.observe()
+            return any(domain.id == vm and domain.power is PowerState.RUNNING for domain in domains)
+        return False
 
     async def _target_has_everything(self, row: Migration) -> bool:
         """Whether the replicated disks on the target have the last writes of the VM, which is paused now. A short

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 
-from girginosvm.core.errors import Conflict, Problem, Unavailable
+from girginosvm.core.errors import Conflict, Problem, SafetyCheckFailed, Unavailable
 from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import service as images
 from girginosvm.features.migration import legacy
+from girginosvm.features.migration.handover import begin_handover, can_hand_over, is_protected_without_copy
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
-from girginosvm.features.node.placement_types import PlacementRequest, PlacementResult
+from girginosvm.features.node.placement_types import GroupMembers, PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
@@ -112,36 +113,50 @@ def standby_of(db: Reader | Tx, row: Vm) -> str:
 
 def has_target(reader: Reader, row: Vm, *, target: str = "") -> bool:
     """Whether ``target``, or else any other node, could take the VM now."""
-    target = target or standby_of(reader, row)
     try:
-        request = placement_request(reader, row, target=target)
-        request, pools = with_space(reader, request, space_needed(reader, row, target=target))
+        request = migration_request(reader, row, target=target)
+        request, pools = with_space(reader, request, space_needed(reader, row, target=request.node))
     except Problem:
         return False
-    members = group_members_by_node(reader, row.project, row.anti_affinity)
-    return bool(nodes.preview_placement(reader, request, pools, members).node)
+    return bool(nodes.preview_placement(reader, request, pools, group_members(reader, row)).node)
 
 
-def choose_node(tx: Tx, row: Vm, *, target: str = "", pool: str = "", live: bool = True) -> PlacementResult:
-    """Choose another node that can take the VM with its disks, and book its dedicated cores there. Raises the reason
-    when there is none."""
+def migration_request(reader: Reader, row: Vm, *, target: str = "") -> PlacementRequest:
+    """Return what a migration of the VM would ask of placement now. Raises the reason if it cannot move at all."""
+    if replicas.uses_replicas(reader, row.id):
+        target = _other_replica(reader, row, target=target, pool="")
+    return placement_request(reader, row, target=target, live=not can_hand_over(reader, row))
+
+
+def group_members(db: Reader | Tx, row: Vm) -> dict[str, GroupMembers]:
+    """Return the members of its anti-affinity group that a moving VM has to avoid. A replicated VM has only one node
+    to go to, so the copies of others do not count for it."""
+    with_copies = not replicas.replica_nodes(db, row.id)
+    return group_members_by_node(db, row.project, row.anti_affinity, with_copies=with_copies)
+
+
+def place(
+    tx: Tx, row: Vm, members: dict[str, GroupMembers], *, target: str = "", pool: str = "", live: bool = True
+) -> PlacementResult:
+    """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
     request = placement_request(tx, row, target=target, pool=pool, live=live)
     request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
-    result = nodes.place(tx, request, pools, group_members_by_node(tx, row.project, row.anti_affinity))
-    pinnings.book(tx, row.id, result.node, pinnings.demand_of(tx, row))
-    return result
+    return nodes.place(tx, request, pools, members)
 
 
 def start_migration(
     tx: Tx, vm: str, *, target: str = "", pool: str = "", detect_zeroes: bool = False, bandwidth_mib_s: int = 0
 ) -> OperationStarted:
-    """Start the migration of a running VM, after all checks.
+    """Start the migration of a running VM, or the handover of a replicated one that is off, after all checks.
 
     Without ``target`` the cluster chooses the node. Memory and space are reserved there.
     """
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
-    _require_running(tx, row)
+    is_handover = can_hand_over(tx, row)
+    if not is_handover:
+        _require_running(tx, row)
+    _require_reachable(tx, row)
     if target == row.node:
         name = nodes.node_name(tx, row.node)
         raise Conflict(
@@ -150,11 +165,14 @@ def start_migration(
     is_replicated = replicas.uses_replicas(tx, vm)
     if is_replicated:
         target = _other_replica(tx, row, target=target, pool=pool)
-    placement = choose_node(tx, row, target=target, pool=pool)
+    placement = place(tx, row, group_members(tx, row), target=target, pool=pool, live=not is_handover)
     target = placement.node
+    pinnings.book(tx, vm, target, pinnings.demand_of(tx, row))
     _require_no_leftover(tx, row, row.node, target)
     if reason := address_conflict(tx, vm, target):
         raise Conflict("address-taken", phrase("cannot migrate VM {name}: {reason}", name=row.name, reason=reason))
+    if is_handover:
+        row = begin_handover(tx, row)
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
     pools = _new_pools(tx, row, pool)
     for disk in disks_of(tx, vm):
@@ -169,14 +187,14 @@ def start_migration(
         target,
         pools,
         needs_space=not is_replicated,
-        state="preparing",
+        state="copying" if is_handover else "preparing",
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
         memory_bytes=row.memory_bytes,
         vcpu=row.vcpu,
     )
     names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
-    step = message("step.target-prepares", node=names["target"])
+    step = message("step.handover" if is_handover else "step.target-prepares", node=names["target"])
     operation = _start_operation(tx, row, "vm.migrate", step)
     tx.event("vm.migration-asked", "vm", vm, event_text("vm.migration-asked", name=row.name, **names))
     return OperationStarted(vm, operation, target)
@@ -201,6 +219,7 @@ def start_disk_copy(
     row = _keep_guest_off(tx, row)
     if row.power == "on":
         _require_running(tx, row)
+        _require_reachable(tx, row)
     _require_no_leftover(tx, row, row.node)
     _require_movable(tx, row)
     needs = space_needed(tx, row, pool=pool)
@@ -228,25 +247,32 @@ def _keep_guest_off(tx: Tx, row: Vm) -> Vm:
     return get_vm(tx, row.id)
 
 
-def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
+def _other_replica(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
     """Return the standby node, to which alone a VM with replicated disks can move.
 
     Raises an error if the request names another node or a pool, or if the copy there is not up to date.
     """
-    others = [node for node in replicas.replica_nodes(tx, row.id) if node != row.node]
+    others = [node for node in replicas.replica_nodes(db, row.id) if node != row.node]
     found = (
-        tx.load_one(ObservedCopy, "SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0]))
+        db.load_one(ObservedCopy, "SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0]))
         if others
         else None
     )
-    names = replicas.replica_names(tx, row.id)
+    names = replicas.replica_names(db, row.id)
     if pool or target not in ("", *others):
         raise Conflict(
             "replica-elsewhere",
             phrase("cannot migrate VM {name} there: its disks are replicated on {names}", name=row.name, names=names),
             hint=phrase("end the replication first: girginosvm ha unprepare {name}", name=row.name),
         )
-    if found is None or (found.disk, found.connection) != ("up-to-date", "connected"):
+    if (
+        found
+        and found.connection != "connected"
+        and can_hand_over(db, row)
+        and replicas.is_copy_down(db, row.id, row.node)
+    ):
+        _require_last_writes(db, row, found)
+    elif found is None or (found.disk, found.connection) != ("up-to-date", "connected"):
         state = found.disk if found else "missing"
         detail = phrase(
             "cannot migrate VM {name} now: the other copy of its disks is {state}", name=row.name, state=state
@@ -255,6 +281,17 @@ def _other_replica(tx: Tx, row: Vm, *, target: str, pool: str) -> str:
             "replica-outdated", detail, hint=phrase("girginosvm drbd status shows the progress"), retry_after_s=10
         )
     return others[0]
+
+
+def _require_last_writes(db: Reader | Tx, row: Vm, standby: ObservedCopy) -> None:
+    """Raise an error unless the standby node is known to have every write of a VM whose own copy is down."""
+    if standby.disk != "up-to-date" or not is_protected_without_copy(db, row):
+        detail = phrase(
+            "cannot migrate VM {name}: the copy on its node is down, and the other one may lack its last writes",
+            name=row.name,
+        )
+        hint = phrase("repair its node, or use the other copy as it is: girginosvm drbd promote {name}", name=row.name)
+        raise SafetyCheckFailed("replica-outdated", detail, hint=hint)
 
 
 def _require_no_leftover(tx: Tx, row: Vm, *node_ids: str) -> None:
@@ -343,6 +380,9 @@ def _require_running(tx: Tx, row: Vm) -> None:
     if found.generation < row.generation:
         detail = phrase("cannot migrate VM {name} yet: its last request has not been carried out", name=row.name)
         raise Unavailable("vm-busy", detail, retry_after_s=2)
+
+
+def _require_reachable(tx: Tx, row: Vm) -> None:
     if node := nodes.unreachable_name(tx, row.node):
         raise Conflict(
             "node-unheard", phrase("cannot migrate VM {name}: its node {node} is unreachable", name=row.name, node=node)

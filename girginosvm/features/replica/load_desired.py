@@ -26,6 +26,7 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     vm_node: str
     can_be_protected: bool
     moves: bool
+    is_handed_over: bool
     stops: bool
     attach_requested: bool | None = None
     undecided: bool = False
@@ -64,8 +65,10 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         _OwnCopy,
         "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
-        "ifnull(m.source <> m.target, 0) AS moves FROM replica r JOIN replica_set s ON s.vm = r.vm "
+        "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves "
+        "FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
+        "LEFT JOIN vm_handover o ON o.vm = r.vm "
         "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? ORDER BY r.vm",
         (context.node,),
     )
@@ -123,6 +126,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         is_kept=row.keeps,
         has_vm=row.vm_node == context.node,
         has_two_primaries=row.moves,
+        is_handed_over=row.is_handed_over,
         is_new=not replicas.uses_replicas(reader, vm),
         is_known=row.created,
         was_detached=row.detached,

@@ -130,6 +130,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     is_protected: bool
     epoch: int
     lease: LeaseSpec
+    is_handed_over: bool = False  # the VM is off and moves to the other node, so neither node may write
     is_stopping: bool = False
     attach_requested: bool | None = None
     waits_for_other: bool = False
@@ -162,7 +163,7 @@ def plan(
         return (Ensure(),)
     if steps := _plan_protection(desired, observed, lease, now_ms) or _plan_lease(desired, observed, lease):
         return steps
-    if observed.primary and not (desired.has_vm or desired.has_two_primaries):
+    if observed.primary and (desired.is_handed_over or not (desired.has_vm or desired.has_two_primaries)):
         return (Demote(),)
     # During a migration, the options of the resource are not those of its file.
     if not desired.has_two_primaries and (steps := _plan_resource(desired, observed, state)):
@@ -250,7 +251,7 @@ def _plan_connection(
 def _plan_promotion(
     desired: DesiredReplica, observed: ObservedReplica, lease: ObservedLease, now_ms: int
 ) -> tuple[Step, ...]:
-    if observed.primary:
+    if observed.primary or desired.is_handed_over:
         return ()
     if not desired.has_vm:
         return (Promote(False),) if desired.has_two_primaries and observed.is_in_sync else ()

@@ -64,3 +64,23 @@ async def is_in_sync(context: NodeContext, vm: str) -> bool:
     """Whether this node may write, and the other copy is connected and up to date."""
     observed = next((replica for replica in await context.host.replicas.observe() if replica.vm == vm), None)
     return observed is not None and observed.primary and observed.is_in_sync
+
+
+async def why_not_released(context: NodeContext, vm: str) -> HostError | None:
+    """Return why a VM that is being handed over cannot leave yet, or None when no program here can write to its disks
+    and the other copy has every write."""
+    try:
+        observed = next((replica for replica in await context.host.replicas.observe() if replica.vm == vm), None)
+    except HostError as error:
+        return error
+    if observed is not None and observed.primary:
+        return HostError("replica-in-use", phrase("the VM or another program still has its disks open"))
+    if observed is not None and observed.has_current_secondary:
+        return None
+    sql = (
+        "SELECT 1 FROM vm_handover JOIN replica_found USING (vm) WHERE vm = ? AND node <> ? AND NOT needs_connection "
+        "AND disk = 'up-to-date'"
+    )
+    if await context.read(lambda reader: reader.one(sql, (vm, context.node))):
+        return None
+    return HostError("replica-not-ready", phrase("the other copy of its disks is not connected, or not up to date"))

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.membership.votes import count_votes
 from girginosvm.features.needed_copies import needed_copy_error, needed_node
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
@@ -83,7 +84,8 @@ def names_of_vms_to_take_over(db: Reader | Tx, node: str) -> tuple[str, ...]:
     """The names of the VMs on a node whose disks another node has, too."""
     rows = db.column(
         "SELECT name FROM vm WHERE node = ? AND EXISTS (SELECT 1 FROM replica r WHERE r.vm = vm.id "
-        "AND r.node <> vm.node AND removing = 0) ORDER BY name, id",
+        "AND r.node <> vm.node AND removing = 0) AND doomed = '' "
+        "AND id IN (SELECT vm FROM vm_disk WHERE path GLOB '/dev/drbd*') ORDER BY name, id",
         (node,),
     )
     return tuple(rows)
@@ -132,6 +134,15 @@ def end_protection(tx: Tx, vm: str) -> None:
     if row := tx.one("SELECT name FROM replica_set WHERE vm = ? AND protected = 1", (vm,)):
         tx.event("vm.unprotected", "vm", vm, event_text("vm.unprotected", name=row["name"]))
     tx.execute("UPDATE replica_set SET protected = 0, epoch = epoch + 1 WHERE vm = ?", (vm,))
+    _record_absent_voters(tx, vm)
+
+
+@since(level=3)
+def _record_absent_voters(tx: Tx, vm: str) -> None:
+    """Keep the names of the voters that the protection lacks. They are back by the time that a failover is held."""
+    votes = count_votes(tx)
+    names = () if votes.has_spare else sorted(nodes.node_name(tx, member) for member in votes.absent)
+    tx.execute("UPDATE replica_set SET absent_voters = ? WHERE vm = ?", (", ".join(names), vm))
 
 
 def discard_copy(tx: Tx, vm: str, node: str) -> None:

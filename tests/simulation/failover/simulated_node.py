@@ -15,6 +15,7 @@ from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall.reconciler import FirewallReconciler
+from girginosvm.features.ha.failed_start_reconciler import FailedStartReconciler
 from girginosvm.features.ha.reconciler import FailoverReconciler
 from girginosvm.features.image.service import file_name
 from girginosvm.features.ipam.reconciler import AnnouncementReconciler
@@ -50,6 +51,7 @@ RECONCILERS = (
     ReplicaReconciler,
     MigrationReconciler,
     FailoverReconciler,
+    FailedStartReconciler,
     UefiReconciler,
 )
 READS = ("observe", "read_variables", "problem", "progress", "facts", "networks")

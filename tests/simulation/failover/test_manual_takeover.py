@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 
-import pytest
-
 from girginosvm.core.errors import Problem
 from girginosvm.features.ha.commands import PromoteReplica
 from girginosvm.features.migration.commands import MigrateVm
@@ -16,7 +14,6 @@ from tests.support.member_records import FIRST, SECOND
 from tests.support.node_records import add_node
 
 
-@pytest.mark.xfail(reason="no command moves a VM that is off away from a node that answers", raises=AssertionError)
 def test_vm_that_cannot_start_after_failover_can_return_to_its_repaired_host():
     async def scenario(cluster):
         vm = await cluster.create_vm()

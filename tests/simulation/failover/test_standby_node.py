@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from girginosvm.core.errors import Problem
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ha.queries import DrillFailover
@@ -26,7 +24,6 @@ def standby_nodes(cluster):
     return {row["node"] for row in cluster.engine.rows("SELECT node FROM replica WHERE node <> ?", FIRST)}
 
 
-@pytest.mark.xfail(reason="the choice of a standby node ignores failure domains", raises=AssertionError)
 def test_second_copy_goes_to_another_failure_domain():
     async def scenario(cluster):
         for node, domain in ((NODE, "rack1"), (FIRST, "rack1"), (SECOND, "rack1"), (THIRD, "rack2")):
@@ -38,7 +35,6 @@ def test_second_copy_goes_to_another_failure_domain():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="the memory that a node would take over does not count", raises=AssertionError)
 def test_vms_that_fit_on_no_single_node_get_different_standby_nodes():
     """Three VMs need 12 GiB. Of the other nodes, one has 11 GiB free, one 10 GiB, and one is full."""
 

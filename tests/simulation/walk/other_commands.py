@@ -34,5 +34,9 @@ LEFT_OUT = {
     "it is AddNetwork for several networks": {"ImportNetworks"},
     "PrepareVm enters the log as this command": {"CreateReplicas"},
     "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},
-    "nodes send it in the walk, but too rarely to require it": {"ReportNetwork", "ExpireRequest"},
+    "nodes send it in the walk, but too rarely to require it": {
+        "ReportNetwork",
+        "ExpireRequest",
+        "MoveAfterFailedStart",
+    },
 }

@@ -113,7 +113,7 @@ def _confirm_firewall(c):
 
 
 def _migrate_vm(c):
-    vm = c.suitable_vm(is_own, runs)
+    vm = c.suitable_vm(is_own, lambda c, vm: runs(c, vm) or is_replicated(c, vm))
     other = {"target": c.node()}
     return {"vm": vm.name} | c.one({}, {}, other, {"pool": c.pool()}, other | {"pool": c.pool()})
 
@@ -179,6 +179,12 @@ def _ready_node(c):
     if len(c.cluster.nodes) < 2 or any(node.cordons for node in c.cluster.list("ListNodes")):
         raise NoChoice
     return {"node": c.node()}
+
+
+def _cut_witness(c):
+    if len(c.cluster.nodes) < 2 or not all(node.is_on for node in c.cluster.nodes):
+        raise NoChoice
+    return {"seconds": c.one(1, 8)}
 
 
 def _cut_power(c):
@@ -289,6 +295,7 @@ INCIDENTS = {
     "crash_agent_after": (12, _driver_call),
     "fail_driver": (12, _driver_call),
     "cut_power": (5, _cut_power),
+    "cut_witness": (2, _cut_witness),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
     "replace_disk": (1, _replace_disk),
     "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),

@@ -22,7 +22,7 @@ from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
 from girginosvm.features.registry import REGISTRY
 from tests.simulation.walk.loop import Process
 from tests.simulation.walk.node import Node
-from tests.support.feature_engine import Engine
+from tests.support.feature_engine import FACTS, Engine
 
 _LEADER = Actor(kind="node", id="node:witness", name="witness", role=Role.ADMIN)
 
@@ -45,6 +45,7 @@ class Cluster:
 
     def __init__(self, world):
         self._world, self.nodes, self.witness = world, [], world.new_id()
+        self.witness_is_on = True
         self.engine = _Engine()
         self.engine.on_change = self._notify
         self.keyring = Keyring(world.random_bytes(32), random_source=world)
@@ -79,6 +80,11 @@ class Cluster:
     async def report(self, command, /, **fields):
         """Send a command as the leader."""
         return await self.execute(REGISTRY.commands[command](**fields), _LEADER)
+
+    async def cut_witness(self):
+        """Let the witness send a last heartbeat, and fail."""
+        await self.report("ReportNode", node=self.witness, name="witness", facts=FACTS)
+        self.witness_is_on = False
 
     def query(self, query, /, **fields):
         """The answer as a client gets it, with attributes for its fields. Objects are given by their ids."""
@@ -139,6 +145,10 @@ class Cluster:
         while True:
             await asyncio.sleep(1)
             reported = {node.id for node in self.list("ListNodes")}
+            if self.witness_is_on == (self.witness in unreachable):
+                unreachable ^= {self.witness}
+                report = REGISTRY.commands["ReportAway"](node=self.witness, away=not self.witness_is_on)
+                await self.execute(report, _LEADER, node=self.nodes[0].id)
             for node in (node for node in self.nodes if node.id in reported):
                 is_away = not node.is_on and (self._world.now_s - node.off_since_s) * 1000 >= UNREACHABLE_AFTER_MS
                 if is_away != (node in unreachable):

@@ -38,6 +38,13 @@ async def fail_driver(run, node, call):
 async def cut_power(run, node, seconds):
     """Switch a host off until the end of the step, and wait."""
     run.cluster.node(node).lose_power()
+    run.cluster.witness_is_on = True  # the walk always has a quorum
+    await asyncio.sleep(seconds)
+
+
+async def cut_witness(run, seconds):
+    """Switch the witness off until the end of the step, or until a host fails, and wait."""
+    await run.cluster.cut_witness()
     await asyncio.sleep(seconds)
 
 
@@ -119,6 +126,7 @@ async def join_host(run):
 
 def end_faults(cluster):
     """Repair the hosts, and switch them on."""
+    cluster.witness_is_on = True
     for node in cluster.nodes:
         node.host.state.failing.clear()
         node.host.state.fatal.clear()

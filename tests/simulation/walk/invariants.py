@@ -20,7 +20,9 @@ def find_violations(cluster):
         for operation in running_operations(cluster)
     ]
     names = [node.name for node in cluster.nodes]
-    violations += _compare("nodes", names, [node.name for node in cluster.list("ListNodes")])
+    violations += _compare(
+        "nodes", names, [node.name for node in cluster.list("ListNodes") if node.id != cluster.witness]
+    )
     violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
     violations += _check_leases(cluster)
     violations += [f"pools: {pool.problem}" for pool in cluster.list("ListPools") if pool.problem]

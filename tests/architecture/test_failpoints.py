@@ -15,6 +15,7 @@ DRIVER_FILES = (
     "hypervisor/libvirt/",
     "hypervisor/drbd/",
     "hypervisor/fake/",
+    "hypervisor/firmware/",
     "hypervisor/lease/",
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",

@@ -37,8 +37,7 @@ class ReportUefiVariables(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        sql = "SELECT 1 FROM vm WHERE id = ? AND node = ? AND generation = ?"
-        if not tx.one(sql, (self.vm, self.node, self.generation)):
+        if tx.value("SELECT generation FROM vm WHERE id = ? AND node = ?", (self.vm, self.node)) != self.generation:
             raise PreconditionFailed("generation-stale", phrase("VM {vm} has changed since", vm=self.vm))
         if self.forget:
             forget_variables(tx, self.vm)

@@ -48,6 +48,7 @@ def _create_vm(c):
         fields
         | {"full_copy": c.chance(0.3), "start": c.chance(0.9)}
         | c.one({}, {}, {"node": c.node()}, {"anti_affinity": "web"})
+        | c.one({}, {}, {}, {"firmware": "uefi"}, {"firmware": "uefi"}, {"firmware": "uefi", "tpm": True})
     )
 
 

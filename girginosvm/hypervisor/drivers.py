@@ -178,6 +178,11 @@ class Volumes(Protocol):
         """Delete the volume, if it exists."""
         ...
 
+    async def backing_chain(self, path: str) -> tuple[str, ...]:
+        """Return the files that a qcow2 disk is based on, the nearest first; none for a missing disk. It may be outside
+        all pools."""
+        ...
+
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
         """Delete the unfinished volumes that a crash left. Returns their paths."""
         ...

@@ -9,7 +9,7 @@ from typing import Protocol
 
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec
-from girginosvm.core.host.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
+from girginosvm.core.host.vm_types import Consistency, Counters, Definition, SnapshotFiles, SnapshotSpec
 
 
 class Consoles(Protocol):
@@ -31,6 +31,10 @@ class Devices(Protocol):
 
     async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
         """Enlarge a file, also while the VM runs. Never shrinks it."""
+        ...
+
+    async def read_definition(self, vm: str) -> Definition:
+        """Return what a domain has at its next start. Raises HostError ``domain-missing``."""
         ...
 
     async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:

@@ -43,7 +43,6 @@ def test_vm_whose_disk_is_missing_does_not_start_after_a_join(nodes: tuple[Node,
     assert (started["state"], disks_of(node, vm)) == ("failed", [])
 
 
-@pytest.mark.xfail(reason="the disks of an adopted VM are recorded without their image", raises=AssertionError)
 def test_image_cannot_be_removed_while_an_adopted_linked_clone_needs_it(
     nodes: tuple[Node, Node], start_node: StartNode
 ) -> None:
@@ -65,6 +64,7 @@ def test_image_cannot_be_removed_while_an_adopted_linked_clone_needs_it(
     assert wait_for_end(center, center.call("POST", f"/v1/vms/{vm}/adopt", {"name": "web"}))["state"] == "done"
     status, answer = center.request("DELETE", "/v1/images/tiny")
     assert (status, answer.get("code")) == (409, "image-in-use")
+    assert wait_for_end(center, center.call("POST", f"/v1/vms/{vm}/snapshots", {"name": "again"}))["state"] == "done"
 
 
 def test_guest_that_has_shut_down_stays_off_after_a_join(nodes: tuple[Node, Node]) -> None:

@@ -375,7 +375,8 @@ CRASH_CASES = (
     ),
     CrashCase(
         "adopt",
-        "agent/propose:sent agent/domains.adopt agent/domains.disk_sizes",
+        "agent/propose:sent agent/domains.adopt agent/domains.disk_sizes agent/devices.read_definition "
+        "agent/volumes.backing_chain",
         request_action("POST", "/v1/vms/{prepared}/adopt", {}),
         add_unmanaged_domain,
         destroy_adopted,

@@ -1,4 +1,4 @@
-"""Data types that the features and the drivers share for snapshots, and for the load of VMs and hosts."""
+"""Data types that the features and the drivers share for definitions, snapshots, and the load of VMs and hosts."""
 
 from __future__ import annotations
 
@@ -6,10 +6,21 @@ from typing import Literal
 
 import msgspec
 
-from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, Limits, VolumeSpec
 
 # What a snapshot has. ``frozen``: the guest had flushed its file systems. ``crash``: as after a power failure.
 Consistency = Literal["stopped", "frozen", "crash", "memory"]
+
+
+class Definition(msgspec.Struct, frozen=True, kw_only=True):
+    """What a domain has at its next start. ``has_extras``: dedicated cores, or devices that girginosvm never adds."""
+
+    disks: tuple[DiskSpec, ...]
+    macs: tuple[str, ...]
+    limits: Limits
+    secure_boot: bool
+    tpm: bool
+    has_extras: bool = False
 
 
 class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):

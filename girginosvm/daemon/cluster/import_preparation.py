@@ -7,10 +7,11 @@ from pathlib import Path
 
 import msgspec
 
-from girginosvm.core.errors import HostError
+from girginosvm.core.errors import HostError, InUse
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.daemon.cluster.node_import import ImportPlan
 from girginosvm.features.context import NodeContext
+from girginosvm.features.image.file_users import DiskFile, delete_unused
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.commands import AddPool, ImportDisk
@@ -22,8 +23,9 @@ async def prepare_import(path: Path, context: NodeContext) -> None:
     if not path.exists():
         return
     plan, host = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan), context.host
+    retained = [DiskFile(path=disk.path, pool=disk.pool) for disk in plan.disks]
     for name in plan.deleted_images:
-        await _try(context, host.images.remove(context.image_path(name)))
+        await _try(context, delete_unused(context, context.image_path(name), retained))
     elsewhere = await context.read(lambda reader: reader.column("SELECT id FROM vm WHERE node <> ?", (context.node,)))
     brought = {vm.id for vm in plan.vms}.difference(elsewhere)
     for vm in (vm for vm in plan.replicas if vm not in brought):
@@ -40,7 +42,7 @@ async def prepare_import(path: Path, context: NodeContext) -> None:
 async def _try(context: NodeContext, cleanup: Awaitable[None]) -> None:
     try:
         await cleanup
-    except HostError as error:
+    except (HostError, InUse) as error:
         context.log.warning("membership.not-cleaned-up", code=error.code, detail=error.detail)
 
 

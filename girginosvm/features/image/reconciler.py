@@ -13,6 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service
 from girginosvm.features.image.commands import ReportImage
+from girginosvm.features.image.file_users import delete_unused
 from girginosvm.features.image.records import Image
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -79,7 +80,7 @@ class ImageReconciler:
         return None
 
     async def _delete_file(self, image: _DeletedImage) -> None:
-        await self._context.host.images.remove(self._context.image_path(service.file_name(image.id, image.format)))
+        await delete_unused(self._context, self._context.image_path(service.file_name(image.id, image.format)))
         await self._context.propose(ReportImage(image=image.id, node=self._context.node, state="gone"))
 
     def _load_rows(self, reader: Reader) -> tuple[list[_DeletedImage], list[_WantedImage]]:

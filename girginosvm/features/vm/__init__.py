@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.registry import Feature
 from girginosvm.features.vm import (
+    adopted_disks,
     adoption,
     commands,
     desired_state,
@@ -53,6 +54,7 @@ MANIFEST: Final = Feature(
         reports.ReportUnmanagedVms,
         reports.ExpireRequest,
         reports.ReportDiskSizes,
+        adopted_disks.ReportAdoptedVm,
         tasks.ReportTask,
     ),
     schema=schema.CHANGES,
@@ -70,6 +72,7 @@ MANIFEST: Final = Feature(
         "vm.created": "VM {name} was created from image {image}",
         "vm.destroying.purge": "deletion of VM {name} and its disks was requested",
         "vm.destroying.keep": "deletion of VM {name} was requested; its disks are kept",
+        "vm.recognized": "VM {name} was created by girginosvm, and is an ordinary VM again",
         "vm.adopted": "the libvirt VM {domain} was adopted as VM {name}",
         "vm.start-asked": "start of VM {name} was requested",
         "vm.stop-asked.guest": "shutdown of VM {name} was requested",

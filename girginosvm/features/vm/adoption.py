@@ -1,6 +1,7 @@
 """The command that lets girginosvm manage an existing libvirt VM."""
 
-from typing import Annotated
+import itertools
+from typing import Annotated, Final
 
 import msgspec
 
@@ -16,6 +17,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
 from girginosvm.features.operation import service as operations
+from girginosvm.features.vm import legacy
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.records import UnmanagedVm
 from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
@@ -24,6 +26,25 @@ from girginosvm.features.vm.service import (
     save_placement,
 )
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+# Interfaces that girginosvm has created have a lower number.
+_MAX_NUMBER: Final = 64
+
+
+@since(version=3, before=legacy.keep_generation)
+def _first_generation(tx: Tx, row: UnmanagedVm) -> int:
+    """Return a generation that the domain does not have yet, so that the node examines it."""
+    return row.generation + 1
+
+
+@since(version=3, before=legacy.number_in_order)
+def _interface_numbers(tx: Tx, vm: str, nics: tuple[ObservedNic, ...]) -> list[int]:
+    """Return the number of each interface. Those that girginosvm has created keep theirs, which can have gaps."""
+    own = {tap_name(vm, n): n for n in range(_MAX_NUMBER)}
+    used = {own[nic.tap] for nic in nics if nic.tap in own}
+    free = (n for n in itertools.count() if n not in used)
+    return [own.pop(nic.tap) if nic.tap in own else next(free) for nic in nics]
 
 
 @action(
@@ -34,7 +55,7 @@ from girginosvm.state.tx import Tx
     audit="adopt VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(1, 2),
+    levels=(1, 2, 3),
 )
 class AdoptVm(Command, frozen=True, kw_only=True):
     """`vm list --foreign` shows the VMs that can be adopted. A running VM keeps running. Its disks stay where they are,
@@ -42,7 +63,8 @@ class AdoptVm(Command, frozen=True, kw_only=True):
     the libvirt domain.
 
     A VM of this cluster that has returned with a lost node gets its addresses and its anti-spoofing filter back. If
-    another VM has one of the addresses by now, the VM is not adopted."""
+    another VM has one of the addresses by now, the VM is not adopted. If girginosvm has created the VM, and the cluster
+    has its pools and images, it becomes an ordinary VM again."""
 
     vm: Annotated[str, field("UUID of the VM in libvirt.", min_length=36, max_length=36)]
     name: Annotated[str, field("New name of the VM; empty: its name in libvirt.", max_length=63)] = ""
@@ -65,7 +87,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
             detail = phrase("{name} is not a valid VM name; choose another one with --name", name=repr(name))
             raise Invalid("name-invalid", detail, errors=(field_error("/name", detail),)) from error
         check_name_free(tx, self.project, name)
-        generation = max(1, row.generation)  # a domain that this cluster has defined keeps its generation
+        generation = _first_generation(tx, row)
         insert_vm(
             tx,
             self.vm,
@@ -131,7 +153,8 @@ class AdoptVm(Command, frozen=True, kw_only=True):
                 image_format="",
                 full_copy=1,
             )
-        for n, nic in enumerate(msgspec.json.decode(row.nics, type=tuple[ObservedNic, ...])):
+        nics = msgspec.json.decode(row.nics, type=tuple[ObservedNic, ...])
+        for n, nic in zip(_interface_numbers(tx, self.vm, nics), nics, strict=True):
             taken = tx.value("SELECT name FROM vm_nic JOIN vm ON vm.id = vm_nic.vm WHERE mac = ?", (nic.mac,))
             if taken is not None:
                 raise Conflict(

@@ -3,8 +3,9 @@
 from typing import Any
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.host.host_types import ObservedNic
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.records import UnmanagedVm, Vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -29,3 +30,13 @@ def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None
 def on_other_nodes(db: Reader | Tx, rows: list[Any], sql: str) -> list[Any]:
     """Count a VM of an anti-affinity group on its own node only."""
     return []
+
+
+def keep_generation(tx: Tx, row: UnmanagedVm) -> int:
+    """Return the generation of an adopted VM: that of its domain, if this cluster has defined it."""
+    return max(1, row.generation)
+
+
+def number_in_order(tx: Tx, vm: str, nics: tuple[ObservedNic, ...]) -> list[int]:
+    """Number the interfaces of an adopted VM without gaps."""
+    return list(range(len(nics)))

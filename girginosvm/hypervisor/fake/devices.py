@@ -25,7 +25,8 @@ _USES = HostNetworkUsage(("eth0", "lo"), (HostNetwork("198.51.100.0/24", "eth0",
 
 class FakeVolumes:
     """Volumes are in the section ``volumes``: path -> size. ``thin_volumes`` has the path of the thin pool by that of a
-    volume. Tests can write the space that a volume uses to ``allocated``."""
+    volume. ``bases`` has the backing file of each linked clone. Tests can write the space that a volume uses to
+    ``allocated``."""
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
@@ -92,6 +93,14 @@ class FakeVolumes:
         if thin_pool:
             with self._state.edit("thin_volumes") as thin_volumes:
                 thin_volumes.setdefault(spec.path, spec.pool)
+        if (
+            spec.base
+            and spec.format == "qcow2"
+            and not spec.full_copy
+            and spec.path not in self._state.section("volumes")
+        ):
+            with self._state.edit("bases") as bases:
+                bases[spec.path] = spec.base
         with self._state.edit("volumes") as volumes:
             volumes.setdefault(spec.path, size_bytes)
 
@@ -102,10 +111,20 @@ class FakeVolumes:
             return
         with self._state.edit("volumes") as volumes:
             volumes.pop(path, None)
-        for section in ("replica_data", "thin_volumes", "allocated"):
+        for section in ("replica_data", "thin_volumes", "allocated", "bases"):
             if path in self._state.section(section):
                 with self._state.edit(section) as data:
                     data.pop(path, None)
+
+    async def backing_chain(self, path: str) -> tuple[str, ...]:
+        await self._state.apply_faults("volumes.backing_chain")
+        chain, bases = [path], self._state.section("bases")
+        while chain[-1] in bases:
+            chain.append(bases[chain[-1]])
+        for file in chain:
+            if not lvm_names(file)[0]:
+                await self._known.require(str(Path(file).parent))
+        return tuple(chain[1:])
 
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
         await self._state.apply_faults("volumes.remove_leftovers")

@@ -20,6 +20,7 @@ class Guest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_uefi: bool = False
     has_secure_boot: bool = False
     has_tpm: bool = False
+    is_pinned: bool = False
     limits: Limits = Limits()
     variables: str = ""
     tpm_state: str = ""
@@ -31,6 +32,10 @@ class GuestStates:
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
 
+    def defined(self, vm: str) -> Guest:
+        """Return what the VM has at its next start."""
+        return self._get("defined_guests", vm)
+
     def live(self, vm: str) -> Guest:
         """Return what the VM runs with, or ran with last."""
         return self._get("live_guests", vm)
@@ -40,7 +45,13 @@ class GuestStates:
         if not is_new and self._get("defined_guests", spec.id).has_secure_boot != spec.secure_boot:
             self._put("uefi_variables", spec.id, "")
         has_uefi = spec.firmware is Firmware.UEFI
-        guest = Guest(has_uefi=has_uefi, has_secure_boot=spec.secure_boot, has_tpm=spec.tpm, limits=spec.limits)
+        guest = Guest(
+            has_uefi=has_uefi,
+            has_secure_boot=spec.secure_boot,
+            has_tpm=spec.tpm,
+            is_pinned=spec.tuning is not None,
+            limits=spec.limits,
+        )
         self._put("defined_guests", spec.id, guest)
 
     def boot(self, vm: str) -> None:

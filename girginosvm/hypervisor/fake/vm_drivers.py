@@ -13,7 +13,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec, PowerState
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.host.processor_types import GuestProcessor
-from girginosvm.core.host.vm_types import Consistency, Counters, SnapshotFiles, SnapshotSpec
+from girginosvm.core.host.vm_types import Consistency, Counters, Definition, SnapshotFiles, SnapshotSpec
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.guest_state import Guest
 from girginosvm.hypervisor.fake.pools import require_visible
@@ -40,6 +40,21 @@ class FakeDevices:
         require_visible(self._state, disk.path)
         with self._state.edit("volumes") as volumes:
             volumes[disk.path] = max(volumes[disk.path], size_bytes)
+
+    async def read_definition(self, vm: str) -> Definition:
+        """See ``Devices``."""
+        await self._state.apply_faults("devices.read_definition")
+        domain, guest = self._domains.definition(vm), self._domains.guests.defined(vm)
+        if domain is None:
+            raise HostError("domain-missing", f"libvirt on this host has no VM {vm}")
+        return Definition(
+            disks=domain.disks,
+            macs=tuple(nic.mac for nic in domain.nics),
+            limits=guest.limits,
+            secure_boot=guest.has_secure_boot,
+            tpm=guest.has_tpm,
+            has_extras=guest.is_pinned,
+        )
 
     async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
         """The section ``avoided_cpus`` has them by VM."""

@@ -12,9 +12,11 @@ import libvirt
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
+from girginosvm.core.host.vm_types import Definition
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.definition_settings import read_definition
 from girginosvm.hypervisor.libvirt.domain_xml import disk_limits, domain_xml, network_limit, set_disk_path, source_path
-from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_managed
+from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_domain, require_managed
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.directory_pool import disk_size
 
@@ -56,6 +58,14 @@ class LibvirtDevices:
             raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
         if present_bytes < size_bytes:
             await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
+
+    async def read_definition(self, vm: str) -> Definition:
+        """See ``Devices``."""
+
+        def read(connection: Any) -> Definition:
+            return read_definition(require_domain(connection, vm).XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
+
+        return await self._connection.call(f"reading the definition of {vm}", read)
 
     async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
         """See ``Devices``."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
+from girginosvm.hypervisor.storage.backing_chain import read_chain
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 from girginosvm.hypervisor.storage.known_pools import KnownPools
 from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
@@ -63,6 +65,14 @@ class HostVolumes:
         await self._known.require(os.path.dirname(path))
         await self._driver(path).remove(path)
         await self._known.require(os.path.dirname(path))
+
+    async def backing_chain(self, path: str) -> tuple[str, ...]:
+        """See ``Volumes``."""
+        chain = await asyncio.to_thread(read_chain, path)
+        for file in (path, *chain):
+            if not lvm_names(file)[0]:  # the disks of pools on LVM are raw
+                await self._known.require(os.path.dirname(file))
+        return chain
 
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
         """See ``Volumes``."""

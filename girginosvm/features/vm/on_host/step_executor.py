@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from girginosvm.core.errors import HostError
+from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
@@ -17,9 +17,11 @@ from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.cloud_init import network_config
+from girginosvm.features.vm.on_host.examine_adopted import examine
 
 # So many full copies of images run at once. They share the host's disk, so more of them would not be done sooner.
 _MAX_FULL_COPIES: Final = 2
+_EXAMINE_TIMEOUT_S: Final = 5.0
 
 
 def disk_spec(vm: DesiredVm, disk: DesiredDisk) -> DiskSpec:
@@ -93,6 +95,7 @@ class StepExecutor:
             case plans.Define():
                 await self._define(vm)
             case plans.Adopt():
+                await self._examine_adopted(vm)
                 await domains.adopt(vm.id, generation=generation)
             case plans.Start():
                 await self._restore_variables(vm)
@@ -118,6 +121,17 @@ class StepExecutor:
     async def _restore_variables(self, vm: DesiredVm) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.restore_variables(self._context, vm.id)
+
+    async def _examine_adopted(self, vm: DesiredVm) -> None:
+        """Only the adoption itself waits for this. Each later request tries again, but must reach the VM anyway."""
+        if vm.deletion:
+            return
+        if not vm.reported_generation:
+            await examine(self._context, vm.id)
+            return
+        with suppress(Problem, TimeoutError):
+            async with asyncio.timeout(_EXAMINE_TIMEOUT_S):
+                await examine(self._context, vm.id)
 
     async def _remove_files(self, vm: DesiredVm, disks: tuple[str, ...]) -> None:
         for path in (*disks, *vm.memory_files):

@@ -108,7 +108,7 @@ async def test_returned_vm_is_listed_left_alone_and_adopted(tmp_path: Path) -> N
             done = "SELECT 1 FROM operation WHERE id = ? AND state = 'done'"
             await new_harness.wait_for(lambda: new_harness.row(done, adopted["operation"]), "the adoption")
             assert new_harness.host.state.section("happened")["events"] == events  # the domain was not changed
-            assert new_harness.row("SELECT generation FROM vm WHERE id = ?", vm) == {"generation": 1}
+            assert new_harness.row("SELECT generation FROM vm WHERE id = ?", vm) == {"generation": 2}
             nic = new_harness.row("SELECT * FROM vm_nic WHERE vm = ?", vm)
             lease = new_harness.row("SELECT text, mac FROM lease WHERE vm = ?", vm)
             assert (nic["address"], lease) == (ADDRESS, {"text": ADDRESS, "mac": nic["mac"]})
@@ -123,11 +123,11 @@ async def test_returned_vm_is_listed_left_alone_and_adopted(tmp_path: Path) -> N
         new_engine.close()
 
 
-def test_adopted_orphan_continues_with_its_generation(engine: Engine) -> None:
+def test_adopted_orphan_continues_after_its_generation(engine: Engine) -> None:
     create_cluster(engine)
     engine.run(ReportUnmanagedVms(node=NODE, domains=(DOMAIN,)))
     engine.run(AdoptVm(vm=VM, name="web"))
-    assert ShowVm(vm=VM).fetch(engine.reader).generation == 7
+    assert ShowVm(vm=VM).fetch(engine.reader).generation == 8
 
 
 def test_vm_on_two_hosts_is_reported_and_not_adopted(engine: Engine) -> None:

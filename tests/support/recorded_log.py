@@ -54,9 +54,11 @@ from girginosvm.features.storage.commands import (
     ReportDisk,
     ReportPool,
 )
+from girginosvm.features.vm.adopted_disks import AdoptedDisk, ReportAdoptedVm
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
+from girginosvm.features.vm.options import VmOptions
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
@@ -372,6 +374,9 @@ def record_unmanaged_vms(log: LogRecorder) -> None:
     )
     log.run(ReportUnmanagedVms(node="n2", domains=(unmanaged, managed)), node="n2")
     log.run(AdoptVm(vm=managed.id, name="back"), actor=ADA)
+    disk = AdoptedDisk(number=0, size_bytes=GIB, pool=log.id("pool", "default"), path="/srv/back.qcow2")
+    for options in (None, VmOptions(instance=1)):
+        log.run(ReportAdoptedVm(vm=managed.id, node="n2", disks=(disk,), options=options), node="n2")
     log.run(ReportUnmanagedVms(node="n2", domains=(unmanaged,)), node="n2")
 
 

@@ -2,6 +2,7 @@
 export default {
   // Kinds of objects, for the placeholder {resource}.
   "cannot accept storage pool {pool} now: node {node} is unreachable": "{pool} depolama havuzu şu anda kabul edilemiyor: {node} düğümüne erişilemiyor",
+  "libvirt does not describe {domain}": "libvirt, {domain} hakkında bilgi vermiyor",
   "resource.VM": "sanal makine",
   "resource.disk": "disk",
   "resource.group": "güvenlik grubu",
@@ -25,6 +26,8 @@ export default {
   "the VM is deleted when its storage pool is back: {reason}": "sanal makine, depolama havuzu geri geldiğinde silinecek: {reason}",
   "the storage pool was removed": "depolama havuzu kaldırıldı",
   "{actor} (role {role}) does not have the permission {permission}; {required}": "{actor} (rolü: {role}) {permission} yetkisine sahip değil; {required}",
+  "{path} is deleted when the disk {disk} no longer needs it": "{path}, {disk} diski artık ona ihtiyaç duymadığında silinecek",
+  "{path} is not deleted yet, since a disk may need it: {reason}": "{path} henüz silinmedi, çünkü bir disk ona ihtiyaç duyuyor olabilir: {reason}",
   "{summary} with these values": "bu değerlerle {summary}",
   "{subject} requires feature level {required_level}, but the cluster has level {level}": "{subject} için özellik düzeyi {required_level} gerekir, ancak kümenin düzeyi {level}",
   "upgrade the nodes that girginosvm membership status lists, then repeat the command": "girginosvm membership status çıktısında listelenen düğümleri yükseltin, sonra komutu yineleyin",

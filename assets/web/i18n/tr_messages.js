@@ -407,6 +407,7 @@ export default {
   "says.event.vm.created": "{name} sanal makinesi {image} imajından oluşturuldu",
   "says.event.vm.destroying.purge": "{name} sanal makinesinin diskleriyle birlikte silinmesi istendi",
   "says.event.vm.destroying.keep": "{name} sanal makinesinin silinmesi istendi; diskleri saklanıyor",
+  "says.event.vm.recognized": "{name} sanal makinesini girginosvm oluşturmuştu; yeniden normal bir sanal makine oldu",
   "says.event.vm.adopted": "libvirt'teki {domain} sanal makinesi {name} adıyla yönetime alındı",
   "says.event.vm.start-asked": "{name} sanal makinesinin başlatılması istendi",
   "says.event.vm.stop-asked.guest": "{name} sanal makinesinin kapatılması istendi",

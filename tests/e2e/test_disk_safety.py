@@ -109,8 +109,8 @@ def lab(shared_lab: Lab) -> Iterator[Lab]:
             shared_lab.end(answer)
 
 
-@pytest.mark.xfail(reason="only attached disks are copied, but all are deleted", raises=AssertionError)
-def test_migration_keeps_disk_that_guest_has_ejected(lab: Lab) -> None:
+@pytest.mark.parametrize("moment", ["before", "during"])
+def test_migration_keeps_disk_that_guest_has_ejected(lab: Lab, moment: str) -> None:
     vm = lab.create("web", image="tiny", memory_mb=192, start=False)
     lab.do(f"/v1/vms/{vm}/disks", size_gb=1)
     lab.do(f"/v1/vms/{vm}/start")
@@ -119,15 +119,59 @@ def test_migration_keeps_disk_that_guest_has_ejected(lab: Lab) -> None:
     assert guest.run("echo marker >/dev/vdc; sync; head -c 6 /dev/vdc") == "marker"
     # What "Safely Remove Hardware" does in Windows.
     slot = "grep -l $(readlink -f /sys/block/vdc | cut -d/ -f6 | cut -d. -f1) /sys/bus/pci/slots/*/address"
-    guest.run(f"echo 0 >$(dirname $({slot}))/power")
-    wait_until(lambda: "vdc" not in lab.h1.run("virsh", "domblklist", vm).stdout, 30, "the guest to eject the disk")
-    answer = lab.api.call("POST", f"/v1/vms/{vm}/migrate", {"target": "h2"})
+    if moment == "before":
+        guest.run(f"echo 0 >$(dirname $({slot}))/power")
+        wait_until(lambda: "vdc" not in lab.h1.run("virsh", "domblklist", vm).stdout, 30, "the disk to be ejected")
+        assert within(10, lambda: lab.show(vm)["restart_needed"]), "the node notices it only at its next regular round"
+        answer = lab.api.call("POST", f"/v1/vms/{vm}/migrate", {"target": "h2"})
+    else:
+        guest.run("dd if=/dev/urandom of=/dev/vdc bs=1M seek=1 count=48 conv=fsync")
+        answer = lab.request(f"/v1/vms/{vm}/migrate", target="h2", bandwidth_mib_s=8)
+        wait_until(lambda: lab.operation(answer).get("progress") is not None, 60, "the copy")
+        guest.run(f"echo 0 >$(dirname $({slot}))/power")
     result = lab.end(answer)["state"] if "operation" in answer else answer["code"]
+    print(result, "operation" in answer and lab.operation(answer))
     lab.do(f"/v1/vms/{vm}/reboot", force=True)
     guest.wait_for_boot()
     content = guest.run("head -c 6 /dev/vdc | tr '\\0' 0")
     on_source = lab.files(lab.h1, lab.h1.root / "var/lib/girginosvm/storage", vm)
     assert content == "marker", f"migration: {result}; the disk begins with {content!r}; files on h1: {on_source}"
+
+
+def test_linked_clone_and_disk_on_lvm_keep_their_pools_and_their_data(lab: Lab) -> None:
+    lab.add_pool("lvm", volume_group=loop_lvm.GROUP)
+    vm = lab.create("web", image="tiny", memory_mb=192, start=False)
+    lab.do(f"/v1/vms/{vm}/disks", size_gb=1, pool="lvm")
+    lab.do(f"/v1/vms/{vm}/start")
+    guest = Guest(lab.cluster.nodes["h1"])
+    guest.wait_for_boot()
+    guest.run("echo marker >/dev/vdc; sync")
+    lab.do(f"/v1/vms/{vm}/migrate", target="h2")
+    assert [disk["pool"] for disk in lab.show(vm)["disks"]] == ["default", "lvm"]
+    lab.do(f"/v1/vms/{vm}/reboot", force=True)
+    guest.wait_for_boot()
+    assert guest.run("head -c 6 /dev/vdc") == "marker"
+
+
+@pytest.mark.parametrize("place", [{"target": "h2"}, {"pool": "other"}], ids=["node", "pool"])
+def test_forced_stop_during_a_copy_keeps_the_disk_and_deletes_the_copy(lab: Lab, place: dict[str, str]) -> None:
+    directory = lab.add_pool("other")
+    vm = lab.create("web", image="tiny", memory_mb=192, start=False)
+    lab.do(f"/v1/vms/{vm}/disks", size_gb=1)
+    lab.do(f"/v1/vms/{vm}/start")
+    guest = Guest(lab.cluster.nodes["h1"])
+    guest.wait_for_boot()
+    guest.run("dd if=/dev/urandom of=/dev/vdc bs=1M count=80; echo marker >/dev/vdc; sync")
+    answer = lab.request(f"/v1/vms/{vm}/migrate", bandwidth_mib_s=1, **place)
+    wait_until(lambda: lab.operation(answer).get("progress") is not None, 60, "the copy")
+    lab.do(f"/v1/vms/{vm}/stop", force=True)
+    assert lab.operation(answer)["problem"]["code"] == "migration-cancelled"
+    copies = ((lab.h1, directory), (lab.h2, lab.h2.root / "var/lib/girginosvm/storage"))
+    wait_until(lambda: not any(lab.files(*copy, vm) for copy in copies), 60, "the copies to be deleted")
+    assert not lab.state(lab.h2, vm)
+    lab.do(f"/v1/vms/{vm}/start")
+    guest.wait_for_boot()
+    assert guest.run("head -c 6 /dev/vdc") == "marker"
 
 
 @contextmanager
@@ -166,7 +210,6 @@ def test_vm_keeps_its_disk_when_it_is_migrated_to_a_pool_that_is_not_mounted(lab
     assert not lab.end(lab.request(f"/v1/vms/{vm}/start"))["problem"]
 
 
-@pytest.mark.xfail(reason="the copy is deleted only when the paused VM runs again", raises=AssertionError)
 def test_failed_move_frees_the_file_system_that_it_has_filled(lab: Lab) -> None:
     directory = lab.add_pool("one", 8 * GIB)
     lab.add_pool("two", path="/srv/one/two")  # on the same file system

@@ -36,3 +36,7 @@ def test_vm_is_moved_to_chosen_node_and_can_be_cancelled(open_page: Any, daemon:
     page.get_by_role("button", name="Cancel migration").click()
     expect(page.get_by_text("is being cancelled")).to_be_visible()
     assert sent[-1][0].endswith("/vm-00101/migrate-cancel")
+    page.get_by_role("button", name="Power off…").click()
+    with page.expect_request("**/vm-00101/stop") as request:
+        page.get_by_role("alertdialog").get_by_role("button", name="Power off ").click()
+    assert request.value.post_data_json == {"force": True}

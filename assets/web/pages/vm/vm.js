@@ -257,6 +257,7 @@ function actionButtons(vm, visit) {
       actionButton(t("migrate-cancel"), t("migrate-cancel.say", { name: vm.name }), () => power.cancelMigration(vm), {
         permission: "vm.migrate",
       }),
+      actionButton(t("off"), t("off.say", { name: vm.name }), () => power.powerOff(vm)),
     ];
   const buttons =
     isWaiting(vm) && ["shutdown", "power-off", "reboot", "reset", "destroy"].includes(vm.pending.request)

@@ -21,6 +21,13 @@ def require_defined_disks(name: str, used: tuple[DiskSpec, ...], defined: tuple[
             raise HostError("domain-disks-differ", detail)
 
 
+def still_copying(name: str) -> HostError:
+    """Return the error for a paused VM that is to continue while its disks are copied.
+
+    A forced stop ends a move in the log at once. The copy could still switch the disks under the running guest."""
+    return HostError("domain-disks-differ", f"{name} is paused, and its disks are still being copied")
+
+
 def require_attached_disks(name: str, used: tuple[DiskSpec, ...], paths: Iterable[str]) -> None:
     """Raise HostError unless a running guest has all of the disks at ``paths``.
 

@@ -16,6 +16,7 @@ import pytest
 
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, DomainSpec, PowerState
+from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver, wait_until
 
 REPO = Path(__file__).parents[2]
@@ -148,6 +149,28 @@ async def test_cancelled_copy_leaves_vm_running_on_old_disk(driver: Driver) -> N
     with pytest.raises(HostError, match="cancelled"):
         await copying
     assert await progress() is None
+    assert await state_of(driver, spec) == (PowerState.RUNNING, [spec.disks[0].path])
+
+
+async def test_paused_guest_is_not_resumed_while_its_disks_can_be_switched(driver: Driver) -> None:
+    spec = driver.spec(disks=(create_disk(driver, "old.raw", 128),))
+    Path(spec.disks[0].path).write_bytes(b"x" * 128 * MIB)
+    await start_vm(driver, spec)
+    if isinstance(driver, FakeDriver):
+        driver.state.delay("migrations.copy_disks", 600_000)
+    new = create_disk(driver, "copy.raw", 128)
+    copying = asyncio.create_task(driver.migrations.copy_disks(copy_of(spec, new, bandwidth_mib_s=1)))
+    await wait_until(lambda: driver.migrations.progress(spec.id), "the copy to begin")
+    if isinstance(driver, FakeDriver):
+        FakeDomains(driver.state).pause(spec.id)
+    else:
+        await driver.connection.call("pausing", lambda libvirt: libvirt.lookupByUUIDString(spec.id).suspend())
+    with pytest.raises(HostError, match="still being copied"):
+        await driver.domains.start(spec.id, generation=1)
+    await driver.migrations.cancel(spec.id)
+    with pytest.raises(HostError, match="cancelled"):
+        await copying
+    await driver.domains.start(spec.id, generation=1)
     assert await state_of(driver, spec) == (PowerState.RUNNING, [spec.disks[0].path])
 
 

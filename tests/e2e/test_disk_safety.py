@@ -130,7 +130,6 @@ def test_migration_keeps_disk_that_guest_has_ejected(lab: Lab, moment: str) -> N
         wait_until(lambda: lab.operation(answer).get("progress") is not None, 60, "the copy")
         guest.run(f"echo 0 >$(dirname $({slot}))/power")
     result = lab.end(answer)["state"] if "operation" in answer else answer["code"]
-    print(result, "operation" in answer and lab.operation(answer))
     lab.do(f"/v1/vms/{vm}/reboot", force=True)
     guest.wait_for_boot()
     content = guest.run("head -c 6 /dev/vdc | tr '\\0' 0")

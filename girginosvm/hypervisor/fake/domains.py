@@ -22,7 +22,7 @@ from girginosvm.core.host.host_types import (
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, not_responding
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.parsing.units import GIB
-from girginosvm.hypervisor.disk_switch import require_defined_disks
+from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.guest_state import GuestStates
 from girginosvm.hypervisor.fake.processors import defined_processor, started_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -132,6 +132,8 @@ class FakeDomains:
             if record.power is PowerState.RUNNING:
                 return
             if record.power is PowerState.PAUSED:
+                if vm in self._state.section("copies"):
+                    raise still_copying(record.defined.name)
                 used = record.live.disks if record.live else ()
                 require_defined_disks(record.defined.name, used, record.defined.disks)
                 record.power, record.reason = PowerState.RUNNING, "unpaused"
@@ -141,6 +143,9 @@ class FakeDomains:
                 record.boot()
                 record.live = msgspec.structs.replace(record.defined, processor=processor)
             domains[vm] = msgspec.to_builtins(record)
+        if vm in self._state.section("copies"):  # that copy has ended with the earlier QEMU
+            with self._state.edit("copies") as copies:
+                copies.pop(vm, None)
         (self.guests.boot if record.reason == "booted" else self.guests.resume)(vm)
         self._emit(vm, "started")
 

@@ -199,6 +199,11 @@ def _is_to_run(connection: Any, spec: DiskCopySpec) -> bool:
     return bool(domain.isActive())
 
 
+def is_copying(domain: Any) -> bool:
+    """Whether QEMU copies a disk of the domain to another volume of this host."""
+    return bool(_copies(domain))
+
+
 def _copies(domain: Any) -> dict[str, _Copy]:
     """Return what is being copied, by the target name of the disk (``vda``)."""
     copies = {}

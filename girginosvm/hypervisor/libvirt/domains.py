@@ -18,10 +18,11 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor import file_ownership
-from girginosvm.hypervisor.disk_switch import require_defined_disks
+from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.firmware.firmware_xml import has_secure_boot, keep_firmware
 from girginosvm.hypervisor.firmware.state_files import TPM_DIRECTORY, VARIABLES_DIRECTORY, variable_files
 from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection, first_answer
+from girginosvm.hypervisor.libvirt.disk_copy import is_copying
 from girginosvm.hypervisor.libvirt.domain_list import list_domains
 from girginosvm.hypervisor.libvirt.domain_xml import (
     DomainMetadata,
@@ -203,6 +204,8 @@ def _start(connection: Any, vm: str, generation: int, reboots: int) -> None:
         if domain.state()[0] == libvirt.VIR_DOMAIN_PMSUSPENDED:
             domain.pMWakeup(0)
         elif to_power_state(*domain.state())[0] is PowerState.PAUSED:
+            if is_copying(domain):  # first: when the copy has ended, the disks below are final
+                raise still_copying(domain.name())
             used, defined = (parse_domain(domain.XMLDesc(flag)).disks for flag in (0, libvirt.VIR_DOMAIN_XML_INACTIVE))
             require_defined_disks(domain.name(), used, defined)
             domain.resume()

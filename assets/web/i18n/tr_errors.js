@@ -631,6 +631,7 @@ export default {
   "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool": "{vm} sanal makinesinin anlık görüntüsü alınamaz: diskleri tek bir depolama havuzunda, çoğaltılmayan dosyalar olmalı",
   "VM {vm} already has a snapshot named {name}": "{vm} sanal makinesinin {name} adlı bir anlık görüntüsü zaten var",
   "VM {vm} has {max_snapshots} snapshots, which is the limit": "{vm} sanal makinesinin {max_snapshots} anlık görüntüsü var; sınıra ulaşıldı",
+  "VM {vm} has changed since": "{vm} sanal makinesi o zamandan beri değişti",
   "VM {vm} has no memory to save: it is off": "{vm} sanal makinesi kapalı olduğu için kaydedilecek belleği yok",
   "leave out --memory": "--memory seçeneğini kaldırın",
   "cannot save the memory of VM {vm}: it has changes that need a restart": "{vm} sanal makinesinin belleği kaydedilemiyor: yeniden başlatma gerektiren değişiklikleri var",

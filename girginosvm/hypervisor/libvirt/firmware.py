@@ -59,7 +59,8 @@ class LibvirtFirmwareStates:
             version = _version(last.file.path)
             if version != last.version:
                 image = await _read_own_image(last.file)
-                last = self._readings[vm] = last._replace(version=version, variables=image and read_variables(image))
+                variables = None if image is None else read_variables(image)
+                last = self._readings[vm] = last._replace(version=version, variables=variables)
         return last.variables
 
     async def restore_variables(self, vm: str, variables: bytes) -> None:

@@ -33,6 +33,7 @@ from girginosvm.features.replica.protection import ReportProtected, ReportUnprot
 from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
 from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
+from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
 from girginosvm.hypervisor.fake.processors import PROCESSOR
@@ -84,6 +85,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     ),
     "ReportRelease": lambda: ReportRelease(node=NODE, release="0.2.0", level=2),
     "ReportProcessor": lambda: ReportProcessor(node=NODE, processor=PROCESSOR),
+    "ReportUefiVariables": lambda: ReportUefiVariables(vm="v", node=NODE, generation=1),
     "ReportCenter": lambda: ReportCenter(node=NODE),
     "RecordRecovery": lambda: RecordRecovery(
         member=NODE, recovery="r", gone=(), last_index=1, last_term=1, proof="a test"

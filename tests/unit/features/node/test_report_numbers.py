@@ -38,6 +38,7 @@ UNNUMBERED = {
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it
+    "ReportUefiVariables",  # has a generation, and is repeated until the database has it
     "ReportAnnouncement",  # names the request that it answers
     "ReportTargetReady",
     "ReportLeftover",

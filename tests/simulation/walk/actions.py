@@ -129,7 +129,7 @@ def _running_operation(c, *kinds):
 
 
 def _promote_replica(c):
-    return {"vm": c.vm(lambda vm: is_replicated(c, vm) and not vm.heard).name}
+    return {"vm": c.vm(lambda vm: is_replicated(c, vm) and not vm.heard and not c.has_lost_cache(vm)).name}
 
 
 def _add_pool(c):
@@ -165,6 +165,8 @@ def _remove_member(c):
     if len(c.cluster.nodes) < 3:
         raise NoChoice
     off = [node.name for node in c.cluster.nodes if not node.is_on]
+    if off and any(c.has_lost_cache(vm) or c.has_failed_copy(vm) for vm in c.cluster.vms()):
+        raise NoChoice  # `--lost` would give up writes on purpose
     return {"member": c.one(*off) if off else c.node(), "lost": bool(off)}
 
 
@@ -202,6 +204,16 @@ def _replace_disk(c):
     if not c.cluster.node(node).is_on or any(path.startswith(f"{place}/") for path in host.state.section("volumes")):
         raise NoChoice
     return {"node": node, "pool": pool}
+
+
+def _node_with_copy(c):
+    return c.one(*(each.node for each in c.cluster.list("ListReplicas")))
+
+
+def _cut_all_power(c):
+    if not all(node.is_on for node in c.cluster.nodes):
+        raise NoChoice
+    return {"first": _node_with_copy(c), "seconds": c.one(1, 45)}
 
 
 def _upload_image(c):
@@ -299,6 +311,8 @@ INCIDENTS = {
     "cut_witness": (2, _cut_witness),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
     "replace_disk": (1, _replace_disk),
+    "break_disks": (12, lambda c: {"node": _node_with_copy(c)}),
+    "cut_all_power": (4, _cut_all_power),
     "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),
     "eject_disk": (4, _eject_disk),
     "define_unmanaged_vm": (0.5, lambda c: c.at_most(_MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),

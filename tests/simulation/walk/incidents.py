@@ -56,6 +56,42 @@ async def fill_pool(run, node, pool):
     for vm in host.running_vms():
         if any(disk.path.startswith(f"{path}/") for disk in host.guest(vm).disks):
             host.domains.pause(vm, reason="ioerror")
+    _fail_copies(run, host, path)
+
+
+async def break_disks(run, node):
+    """Let the disks below the replicated copies of a host fail until the end of the step."""
+    host = run.cluster.node(node).host
+    _fail_copies(run, host, host.root, "/dev")
+
+
+def _fail_copies(run, host, *directories):
+    """DRBD detaches these copies at the next write, so the guests write."""
+    for spec in host.state.section("replicas").values():
+        if any(disk["backing"].startswith(tuple(f"{each}/" for each in directories)) for disk in spec["disks"]):
+            with run.world.links[spec["vm"]].edit() as resource:
+                resource.copies[spec["node"]].fails = True
+    run.markers.write(run.cluster)
+
+
+async def cut_all_power(run, first, seconds):
+    """Switch all hosts off just after their guests have written, start only ``first`` again, and wait."""
+    run.markers.write(run.cluster)
+    for link in run.world.links.values():  # no host notices the failure of the other one
+        with link.edit() as resource:
+            if resource.connected and all(copy.disk == "up-to-date" for copy in resource.copies.values()):
+                for copy in resource.copies.values():
+                    copy.up = False
+    for node in run.cluster.nodes:
+        node.lose_power()
+    run.cluster.node(first).start()
+    await asyncio.sleep(seconds)
+
+
+async def attach_failed_copies(run):
+    """Do what an administrator does after the repair of a disk."""
+    if any(each.problem_code == "replica-detached" for each in run.cluster.list("ListReplicas")):
+        await run.do("RecoverReplicas")
 
 
 async def unmount_pool(run, node, pool, seconds):
@@ -131,6 +167,7 @@ def end_faults(cluster):
         node.host.state.failing.clear()
         node.host.state.fatal.clear()
         node.host.state.section("full_pools").clear()
+        node.host.repair_copies()
         for place in list(node.host.state.section("unmounted")):
             FakePlaces(node.host.state).mount(place)
         if not node.is_on:

@@ -130,6 +130,7 @@ class Run:
             await asyncio.sleep(pause_s)
             if not (invariants.running_operations(self.cluster) or invariants.find_violations(self.cluster)):
                 return []
+            await incidents.attach_failed_copies(self)
             pause_s = min(pause_s * 1.3, 7)
         return invariants.find_violations(self.cluster)
 

@@ -38,6 +38,7 @@ LEFT_OUT = {
     "nodes send it in the walk, but too rarely to require it": {
         "ReportNetwork",
         "ExpireRequest",
+        "ReportMigrationStep",
         "MoveAfterFailedStart",
     },
 }

@@ -63,6 +63,19 @@ def test_vm_is_protected_again_when_witness_is_back():
     simulate(scenario)
 
 
+def test_vm_fails_over_when_the_quorum_is_back_if_witness_and_host_have_failed_together():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.witness_is_on = False
+        await cluster.run_for(2)
+        cluster.first.lose_power()
+        await cluster.run_for(30)
+        cluster.witness_is_on = True
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
+
+    simulate(scenario)
+
+
 def test_failover_is_held_until_a_promotion_if_witness_has_failed_before_the_host():
     async def scenario(cluster):
         vm = await fail_witness_and_then_host(cluster)

@@ -8,6 +8,7 @@ import signal
 import time
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -66,6 +67,23 @@ async def _write_stdin(process: Process, data: bytes) -> None:
     process.stdin.close()
 
 
+def _activity(pid: int) -> bytes | None:
+    """Return counters that change while a process reads, writes or is woken, or None if the kernel does not tell."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_bytes()
+        return Path(f"/proc/{pid}/io").read_bytes() + status.rpartition(b"\nvoluntary_ctxt_switches")[2]
+    except OSError:
+        return None
+
+
+async def _expire_when_stalled(pid: int, stall_s: float, limit: asyncio.Timeout) -> None:
+    before = None
+    while (now := _activity(pid)) is None or now != before:
+        before = now
+        await asyncio.sleep(stall_s)
+    limit.reschedule(0)
+
+
 async def run(
     *argv: str,
     timeout_s: float = 30,
@@ -73,10 +91,12 @@ async def run(
     max_bytes: int = _MAX_OUTPUT_BYTES,
     on_output: Callable[[bytes], None] | None = None,
     ends_with_us: bool = False,
+    stall_s: float = 0,
 ) -> ProcessResult:
     """Run a program to its end and return the result, whatever its exit code. Keeps ``max_bytes`` of each stream.
     ``on_output`` gets the standard output as it arrives. With ``ends_with_us``, the program is killed when this process
-    ends, so that the next one can do its work again.
+    ends, so that the next one can do its work again. With ``stall_s``, it is also killed when it has done nothing for
+    that long.
 
     Raises HostError ``program-missing``, or ``program-timeout`` after the program was killed."""
     started = time.monotonic()
@@ -91,8 +111,10 @@ async def run(
         )
     except OSError as error:
         raise HostError("program-missing", f"cannot run {argv[0]}: {error.strerror}") from error
+    limit = asyncio.timeout(timeout_s)
+    watchdog = asyncio.create_task(_expire_when_stalled(process.pid, stall_s, limit)) if stall_s else None
     try:
-        async with asyncio.timeout(timeout_s):
+        async with limit:
             _, (out, truncated), (err, _) = await asyncio.gather(
                 _write_stdin(process, stdin),
                 _read_bounded(process.stdout, max_bytes, on_output),
@@ -100,8 +122,12 @@ async def run(
             )
             code = await process.wait()
     except TimeoutError as error:
+        if watchdog is not None and watchdog.done():
+            raise HostError("program-timeout", f"{argv[0]} made no progress for {stall_s:g} s") from error
         raise HostError("program-timeout", f"{argv[0]} did not finish within {timeout_s:g} s") from error
     finally:
+        if watchdog is not None:
+            watchdog.cancel()
         if process.returncode is None:
             process.kill()
             await process.wait()

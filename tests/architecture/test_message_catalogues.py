@@ -118,6 +118,11 @@ MESSAGE_SOURCES = (
     "features/vm/on_host/plan.py",
     "features/vm/on_host/load_desired.py",
     "features/vm/on_host/report_diff.py",
+    "features/vm/on_host/task_executor.py",
+    "features/vm/on_host/task_plan.py",
+    "features/vm/tasks.py",
+    "features/hardware/handlers.py",
+    "features/snapshot/handlers.py",
     "hypervisor/libvirt/kvm_probe.py",
     "http/validation_messages.py",
 )

@@ -75,3 +75,17 @@ def test_upload_continues_on_other_pages(open_page: Any, daemon: Any, tmp_path: 
     expect(page.locator(".drawer summary")).not_to_contain_text("Debian-13")
     assert "#/machines" in page.url
     assert daemon.fake.uploads[-1][0] == "Debian-13"
+
+
+@pytest.mark.parametrize("address", ["#/machines/vm-00101", "#/operations/op-rebuild"])
+def test_long_work_is_cancelled_from_its_vm_and_from_its_operation(open_page: Any, daemon: Any, address: str) -> None:
+    running = {"id": "op-rebuild", "kind": "vm.rebuild", "state": "running", "subject_id": "vm-00101/task-7"}
+    operation = {**daemon.fake.rows["operations"]["op-1"], **running, "noun": "vm"}
+    daemon.put("operations", "operation", operation)
+    page = open_page(address)
+    button = page.get_by_role("button", name="Cancel operation")
+    with page.expect_request("**/v1/operations/op-rebuild/cancel"):
+        button.click()
+    expect(page.get_by_text("is being cancelled")).to_be_visible()
+    daemon.put("operations", "operation", {**operation, "state": "done", "finished_at": operation["created_at"]})
+    expect(button).to_be_hidden()

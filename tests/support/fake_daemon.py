@@ -238,6 +238,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_post("/v1/membership/lead", fake.set_leader_preference)
     application.router.add_get("/v1/retention", fake.show_retention)
     application.router.add_post("/v1/retention", fake.set_retention)
+    application.router.add_post("/v1/operations/{id}/cancel", _empty)
     application.router.add_post("/v1/witness", fake.join)
     fake.failover.add_routes(application.router)
     fake.installations.add_routes(application.router)

@@ -6,6 +6,7 @@ from typing import Any
 
 from girginosvm.core.action import Command
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.batch.cancellation import CancelOperation
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.guest.access import AddSshKeys, SetGuestPassword
 from girginosvm.features.guest.cloud_init import SetUserData
@@ -38,8 +39,10 @@ def record_vm_changes(log: LogRecorder) -> None:
     settle(log, vm)
     log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="serial"))
     log.run(RecordConsole(vm=vm, node=NODE, user="ada@example.org", kind="vnc"))
-    for record in (_record_settings, _record_devices, _record_repairs, _record_snapshots, _record_schedules):
+    for record in (_record_settings, _record_devices, _record_repairs, _record_snapshots):
         record(log, vm)
+    _record_cancellation(log, vm)
+    _record_schedules(log, vm)
     for each in (vm, log.id("vm", "copy"), log.id("vm", "half")):
         log.run(DestroyVm(vm=each, force=True, purge=True))
         settle(log, each, "gone")
@@ -117,6 +120,13 @@ def _record_snapshots(log: LogRecorder, vm: str) -> None:
     _do(log, CloneVm(vm=vm, name="half"), problem_code="program-failed", problem="qemu-img failed")
     _do(log, DeleteSnapshot(vm=vm, snapshot="one"))
     log.expect_refusal("snapshot-missing", RevertSnapshot(vm=vm, snapshot="one"))
+
+
+def _record_cancellation(log: LogRecorder, vm: str) -> None:
+    cancel = CancelOperation(operation=log.run(CreateSnapshot(vm=vm, name="unwanted"))["operation"])
+    log.run(cancel)
+    end_task(log, vm, problem_code="cancelled", problem="cancelled by ada", has_leftovers=True)
+    log.expect_refusal("not-cancellable", cancel)
 
 
 def _record_schedules(log: LogRecorder, vm: str) -> None:

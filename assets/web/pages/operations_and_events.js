@@ -1,5 +1,6 @@
 // Operations and events: lists, the newest first, with the selected one beside them.
 import { resultList } from "../components/batch_results.js";
+import { cancelButton, isCancellable } from "../components/cancel_operation.js";
 import { fact } from "../components/detail_panel.js";
 import { h, shape } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
@@ -124,6 +125,7 @@ function operationDetails(operation) {
           operation.state === "running" && operationProgress(operation),
         ),
       ),
+    isCancellable(operation) && h("div", { class: "btns" }, cancelButton(operation)),
     h(
       "dl",
       { class: "facts" },

@@ -1,14 +1,15 @@
-"""Batches: one request and one operation for many VMs, with a result for each."""
+"""Batches: one request and one operation for many VMs, with a result for each; and cancelling operations."""
 
 from typing import Final
 
 from girginosvm.core.holdings import Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.batch import commands, queries, schema
+from girginosvm.features.batch import cancellation, commands, queries, schema
 
 MANIFEST: Final = Feature(
     name="batch",
-    actions=(*commands.COMMANDS, queries.ListBatchResults),
+    actions=(*commands.COMMANDS, cancellation.CancelOperation, queries.ListBatchResults),
     schema=schema.CHANGES,
     holdings=(Holding("batch_result", vm=Keep(), node=Keep()),),
+    event_messages={"operation.cancelled": "cancellation of operation {kind} of {name} was requested"},
 )

@@ -8,17 +8,17 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
+from girginosvm.core.texts.messages import message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
 from girginosvm.features.guest.network_reset import ResetNetworkTask
 from girginosvm.features.guest.rebuild import RebuildTask
 from girginosvm.features.image.service import file_name
-from girginosvm.features.snapshot.handlers import create_snapshot
+from girginosvm.features.snapshot.handlers import create_snapshot, remove_new_snapshot
 from girginosvm.features.vm.on_host import plan as plans
-from girginosvm.features.vm.on_host.task_executor import TaskContext
+from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.tasks import TaskResult
 from girginosvm.features.vm.user_data import normalize_user_data
@@ -45,17 +45,24 @@ async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
     base = str(work.node.image_path(file_name(task.image, task.image_format)))
     path = work.node.host_path(task.path)
     disk = replace(work.vm.disk(0), path=path, size_bytes=task.size_bytes, base=base, base_format=task.image_format)
-    await work.node.host.volumes.remove(path)  # a rebuild that has failed may have left a disk from another image
-    await work.steps.run(work.vm, plans.EnsureVolume(disk))
-    try:
-        await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
-    except HostError:
-        await work.node.host.volumes.remove(path)  # no list has it before the task is complete
-        raise
+    async with work.beside_guest(message("step.creating-disk")):
+        await _remove_new_disk(work, task)  # a rebuild that has failed may have left a disk from another image
+        await work.steps.run(work.vm, plans.EnsureVolume(disk))
+    work.commit()
+    await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
+
+
+async def _remove_new_disk(work: TaskContext, task: RebuildTask) -> None:
+    await work.node.host.volumes.remove(work.node.host_path(task.path))
 
 
 async def _reset_network(work: TaskContext, task: ResetNetworkTask) -> TaskResult | None:
     return await create_snapshot(work, task.snapshot) if task.snapshot else None
+
+
+async def _remove_snapshot(work: TaskContext, task: ResetNetworkTask) -> None:
+    if task.snapshot:
+        await remove_new_snapshot(work, task.snapshot)
 
 
 async def _add_ssh_keys(work: TaskContext, task: AddSshKeysTask) -> None:
@@ -70,8 +77,8 @@ HANDLERS: Final[dict[type, object]] = {
     ShowUserData: _show_user_data,
     SetUserData: _check_user_data,
     AddSshKeys: _normalize_keys,
-    RebuildTask: _rebuild,
-    ResetNetworkTask: _reset_network,
-    AddSshKeysTask: _add_ssh_keys,
-    SetPasswordTask: _set_password,
+    RebuildTask: TaskHandler(_rebuild, undo=_remove_new_disk),
+    ResetNetworkTask: TaskHandler(_reset_network, undo=_remove_snapshot),
+    AddSshKeysTask: TaskHandler(_add_ssh_keys),
+    SetPasswordTask: TaskHandler(_set_password),
 }

@@ -26,8 +26,13 @@ class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
 
     kind = "vm.network-reset"
     pauses_guest = True
+    is_cancellable = True
 
     snapshot: CreateSnapshotTask | None
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        if self.snapshot is not None:
+            self.snapshot.list_leftovers(tx, vm)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         if self.snapshot is not None:

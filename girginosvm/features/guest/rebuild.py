@@ -18,7 +18,7 @@ from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
 from girginosvm.features.vm.options import get_options, store_options
-from girginosvm.features.vm.records import Vm, disks_of
+from girginosvm.features.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
@@ -28,6 +28,7 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
     """Creates a new first disk at ``path``, and powers the VM off. The new disk then replaces the old one."""
 
     kind = "vm.rebuild"
+    is_cancellable = True
 
     path: str
     size_bytes: int
@@ -37,11 +38,17 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
     firmware: str
     purge: bool
 
+    def _new_disk(self, old: Disk) -> Disk:
+        new = {"path": self.path, "size_bytes": self.size_bytes, "image": self.image, "image_format": self.image_format}
+        return msgspec.structs.replace(old, **new)
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        tasks.discard_volume(tx, vm, self._new_disk(disks_of(tx, vm.id)[0]))
+
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         old = disks_of(tx, vm.id)[0]
         rows.release_disk(tx, vm, old, purge=self.purge)
-        new = {"path": self.path, "size_bytes": self.size_bytes, "image": self.image, "image_format": self.image_format}
-        rows.insert_disk(tx, msgspec.structs.replace(old, **new))
+        rows.insert_disk(tx, self._new_disk(old))
         draft = find_draft(tx, vm.id)
         user_data = vm.user_data if draft is None else draft
         rows.update_vm(

@@ -46,6 +46,7 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
     """Gives a running VM new limits or another ISO image. The options are stored only when the VM has them."""
 
     kind = "vm.set"
+    is_cancellable = True
 
     options: VmOptions
 

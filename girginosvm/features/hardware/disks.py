@@ -50,6 +50,7 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
     """Creates the volume of a new disk, and attaches it if the guest is running."""
 
     kind = "vm.disk-add"
+    is_cancellable = True
 
     number: int
 
@@ -61,6 +62,9 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
         rows.delete_disk(tx, vm.id, self.number)
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        tasks.discard_volume(tx, vm, _get_disk(tx, vm, self.number))
 
 
 @action(

@@ -8,7 +8,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.host.hung_domains import find_settled
+from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
@@ -16,9 +18,8 @@ from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachI
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.host_state import current_taps
-from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
 from girginosvm.features.vm.on_host.step_executor import disk_spec
-from girginosvm.features.vm.on_host.task_executor import TaskContext, wait_until
+from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
 
 _NETWORK_TIMEOUT_S: Final = 60
 
@@ -27,31 +28,51 @@ async def _update(work: TaskContext, vm: DesiredVm) -> None:
     await work.node.host.devices.update(work.steps.domain_spec(vm))
 
 
+async def _guest(work: TaskContext) -> ObservedDomain | None:
+    return find_settled(await work.node.host.domains.observe(), work.vm.id)
+
+
 async def _apply_options(work: TaskContext, task: ApplyOptions) -> None:
     if task.options.iso:
         await work.wait_for_image(task.options.iso)
+    work.commit()
     await _update(work, replace(work.vm, options=task.options))
 
 
+async def _restore_options(work: TaskContext, task: ApplyOptions) -> None:
+    await _update(work, work.vm)
+
+
 async def _attach_disk(work: TaskContext, task: AttachDiskTask) -> None:
-    disk = work.vm.disk(task.number)
-    await work.steps.run(work.vm, plans.EnsureVolume(disk))
-    try:
-        await _update(work, work.vm)
-    except HostError as error:
-        if error.code in TRANSIENT_ERRORS:
-            raise
-        # The volume is removed only if no guest has it: an attempt before a crash may have attached it, and the guest
-        # may have written to it.
-        domain = find_settled(await work.node.host.domains.observe(), work.vm.id)
-        if domain is None or all(used.path != disk.path for used in domain.disks):
-            await work.node.host.volumes.remove(disk.path)
-            raise
+    async with work.beside_guest(message("step.creating-disk"), new_disk=task.number):
+        await work.steps.run(work.vm, plans.EnsureVolume(work.vm.disk(task.number)))
+    work.commit()
+    await _update(work, work.vm)
+
+
+async def _has_disk(work: TaskContext, task: AttachDiskTask) -> bool:
+    """An attempt without an answer, or before a crash, may have attached the disk, and the guest may write to it."""
+    domain, path = await _guest(work), work.vm.disk(task.number).path
+    return domain is not None and any(disk.path == path for disk in domain.disks)
+
+
+async def _remove_new_disk(work: TaskContext, task: AttachDiskTask) -> None:
+    await work.node.host.volumes.remove(work.vm.disk(task.number).path)
 
 
 async def _grow_disk(work: TaskContext, task: GrowDiskTask) -> None:
     disk = work.vm.disk(task.number)
     await work.node.host.devices.grow_disk(work.vm.id, disk_spec(work.vm, disk), disk.size_bytes)
+
+
+async def _has_grown(work: TaskContext, task: GrowDiskTask) -> bool:
+    disk = work.vm.disk(task.number)
+    await _guest(work)  # a QEMU that hangs may still enlarge it
+    try:
+        volumes = await work.node.host.volumes.observe(disk.pool)
+    except HostError:  # without its pool, it cannot have been enlarged either
+        return False
+    return any(volume.path == disk.path and volume.size_bytes >= disk.size_bytes for volume in volumes)
 
 
 async def _detach_disk(work: TaskContext, task: DetachDiskTask) -> None:
@@ -65,6 +86,8 @@ async def _attach_interface(work: TaskContext, task: AttachInterfaceTask) -> Non
         has_bridge = any(bridge.name == nic.bridge and bridge.up for bridge in await host.bridges.observe())
         return has_bridge and nic.tap in current_taps((work.vm,), await host.filter.observe())
 
+    if not await is_ready():
+        await work.show(message("step.bridge", bridge=nic.bridge))
     try:
         await asyncio.wait_for(wait_until(is_ready), _NETWORK_TIMEOUT_S)
     except TimeoutError as error:
@@ -75,15 +98,21 @@ async def _attach_interface(work: TaskContext, task: AttachInterfaceTask) -> Non
     await _update(work, work.vm)
 
 
+async def _has_interface(work: TaskContext, task: AttachInterfaceTask) -> bool:
+    """An interface that the guest has must keep its address and its filter."""
+    domain = await _guest(work)
+    return domain is not None and any(nic.mac == task.mac for nic in domain.nics)
+
+
 async def _detach_interface(work: TaskContext, task: DetachInterfaceTask) -> None:
     await _update(work, replace(work.vm, nics=tuple(nic for nic in work.vm.nics if nic.mac != task.mac)))
 
 
 HANDLERS: Final[dict[type, object]] = {
-    ApplyOptions: _apply_options,
-    AttachDiskTask: _attach_disk,
-    GrowDiskTask: _grow_disk,
-    DetachDiskTask: _detach_disk,
-    AttachInterfaceTask: _attach_interface,
-    DetachInterfaceTask: _detach_interface,
+    ApplyOptions: TaskHandler(_apply_options, undo=_restore_options),
+    AttachDiskTask: TaskHandler(_attach_disk, has_taken_effect=_has_disk, undo=_remove_new_disk),
+    GrowDiskTask: TaskHandler(_grow_disk, has_taken_effect=_has_grown),
+    DetachDiskTask: TaskHandler(_detach_disk),
+    AttachInterfaceTask: TaskHandler(_attach_interface, has_taken_effect=_has_interface),
+    DetachInterfaceTask: TaskHandler(_detach_interface),
 }

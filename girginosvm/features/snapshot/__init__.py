@@ -38,6 +38,7 @@ MANIFEST: Final = Feature(
         "vm.snapshot-created": "snapshot {snapshot} of VM {name} was created",
         "vm.snapshot-reverted": "VM {name} was reverted to snapshot {snapshot}",
         "vm.snapshot-deleted": "snapshot {snapshot} of VM {name} was deleted",
+        "vm.snapshot-left": "snapshot {snapshot} of VM {name} is left over; delete it",
         "vm.cloned": "VM {name} was created as a clone of VM {source}",
     },
 )

@@ -59,10 +59,19 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
 
     kind = "vm.copy"
     pauses_guest = True
+    is_cancellable = True
 
     clone: str
     snapshot: str
     is_temporary: bool
+
+    @property
+    def waiting_vm(self) -> str:
+        return self.clone
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        if self.is_temporary:
+            service.list_leftover(tx, vm, self.snapshot)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         tasks.complete_task(tx, self.clone, {})
@@ -86,7 +95,7 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
 )
 class CloneVm(Command, frozen=True, kw_only=True):
     """The clone is on the same node, with full copies of the disks, the same firewall and new addresses. cloud-init
-    runs again in it. The source keeps running; requests to stop or change it wait until the disks are copied."""
+    runs again in it. The source keeps running. Powering it off, or deleting one of the two, cancels the copy."""
 
     vm: VmRef
     name: Annotated[Name, field("Name of the new VM.")]

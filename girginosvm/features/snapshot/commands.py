@@ -91,6 +91,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
 
     kind = "vm.snapshot"
     pauses_guest = True
+    is_cancellable = True
 
     id: str
     name: str
@@ -99,6 +100,9 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     available_bytes: int
     schedule: str = ""
     keep: int = 0
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        service.list_leftover(tx, vm, self.id, self.memory_path)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         snapshot = service.ImportedSnapshot(

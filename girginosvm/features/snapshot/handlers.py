@@ -12,7 +12,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Firmware
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import format_size
-from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.snapshot.clone import CopyDisksTask
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
@@ -20,7 +20,7 @@ from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.on_host.step_executor import disk_spec
-from girginosvm.features.vm.on_host.task_executor import TaskContext
+from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler
 from girginosvm.features.vm.tasks import TaskResult
 
 
@@ -50,24 +50,26 @@ def _explaining_full_pool(work: TaskContext, consequence: Message | str) -> Iter
 
 
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
-    """Create a snapshot, and return its consistency and the space to book. After a failure nothing of it is left."""
+    """Create a snapshot, and return its consistency and the space to book."""
     host, spec = work.node.host, _spec(work, task.id, task.memory_path)
     allocated = {volume.path: volume.allocated_bytes for volume in await host.volumes.observe(work.vm.disks[0].pool)}
     allocated_bytes = sum(min(disk.size_bytes, allocated.get(disk.path, 0)) for disk in work.vm.disks)
-    try:
-        if allocated_bytes > task.available_bytes:
-            sizes = phrase(
-                "{allocated_bytes}, and its pool has {available_bytes} left",
-                allocated_bytes=format_size(allocated_bytes),
-                available_bytes=format_size(task.available_bytes),
-            )
-            raise HostError("pool-full", phrase("no snapshot was created: it can grow to {sizes}", sizes=sizes))
-        with _explaining_full_pool(work, phrase("no snapshot was created")):
-            return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
-    except HostError:
-        with contextlib.suppress(HostError):
-            await host.snapshots.delete(spec)
-        raise
+    if allocated_bytes > task.available_bytes:
+        sizes = phrase(
+            "{allocated_bytes}, and its pool has {available_bytes} left",
+            allocated_bytes=format_size(allocated_bytes),
+            available_bytes=format_size(task.available_bytes),
+        )
+        raise HostError("pool-full", phrase("no snapshot was created: it can grow to {sizes}", sizes=sizes))
+    if task.memory_path:
+        await work.show(message("step.saving-memory"))
+    with _explaining_full_pool(work, phrase("no snapshot was created")):
+        return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
+
+
+async def remove_new_snapshot(work: TaskContext, task: CreateSnapshotTask) -> None:
+    """Remove what exists of a snapshot that has failed or was cancelled."""
+    await work.node.host.snapshots.delete(_spec(work, task.id, task.memory_path))
 
 
 async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
@@ -88,30 +90,42 @@ async def _copy_firmware_state(work: TaskContext, clone: DesiredVm) -> None:
         await work.node.host.firmware.copy(work.vm.id, clone.id)
 
 
+async def _load_clone(work: TaskContext, task: CopyDisksTask) -> DesiredVm:
+    return await work.node.read(lambda reader: desired_vm(reader, work.node, task.clone))
+
+
 async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
     snapshots, spec = work.node.host.snapshots, _spec(work, task.snapshot)
-    clone = await work.node.read(lambda reader: desired_vm(reader, work.node, task.clone))
+    clone, step = await _load_clone(work, task), message("step.copying-disks")
     with _explaining_full_pool(work, phrase("no clone was created")):
-        try:
-            if task.is_temporary:
-                await snapshots.create(spec)
-            await _copy_firmware_state(work, clone)
+        if task.is_temporary:
+            await snapshots.create(spec)
+        await _copy_firmware_state(work, clone)
+        async with contextlib.AsyncExitStack() as copying:
+            if task.snapshot:
+                await copying.enter_async_context(work.beside_guest(step))
+            else:  # a guest would change the disks that are read
+                await work.show(step)
             for source, target in zip(spec.disks, clone.disks, strict=True):
                 await work.steps.run(clone, plans.EnsureVolume(target))
                 await snapshots.export(task.snapshot, source, disk_spec(clone, target))
-        except HostError:
-            for target in clone.disks:  # first: they may have filled the pool, and deleting the snapshot needs space
-                with contextlib.suppress(HostError):
-                    await work.node.host.volumes.remove(target.path)
-            raise
-        finally:
-            if task.is_temporary:
-                await snapshots.delete(spec)
+
+
+async def _remove_copies(work: TaskContext, task: CopyDisksTask) -> None:
+    """The copies may have filled the pool, and deleting the temporary snapshot needs space."""
+    for disk in (await _load_clone(work, task)).disks:
+        with contextlib.suppress(HostError):  # the deletion of the clone tries it again
+            await work.node.host.volumes.remove(disk.path)
+
+
+async def _remove_temporary_snapshot(work: TaskContext, task: CopyDisksTask) -> None:
+    if task.is_temporary:
+        await work.node.host.snapshots.delete(_spec(work, task.snapshot))
 
 
 HANDLERS: Final[dict[type, object]] = {
-    CreateSnapshotTask: create_snapshot,
-    RevertSnapshotTask: _revert,
-    DeleteSnapshotsTask: _delete,
-    CopyDisksTask: _copy_disks,
+    CreateSnapshotTask: TaskHandler(create_snapshot, undo=remove_new_snapshot),
+    RevertSnapshotTask: TaskHandler(_revert),
+    DeleteSnapshotsTask: TaskHandler(_delete),
+    CopyDisksTask: TaskHandler(_copy_disks, undo=_remove_copies, clean_up=_remove_temporary_snapshot),
 }

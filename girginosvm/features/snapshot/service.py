@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
-from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
@@ -59,6 +59,23 @@ def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> N
     """Insert the row of a snapshot, and book the snapshot's space in the pool of the VM's disks."""
     pool = disks_of(tx, vm)[0].pool
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
+
+
+def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
+    """List a snapshot that a node could not delete after a task, so that a user can. Its memory is never loaded."""
+    leftover = ImportedSnapshot(
+        id=snapshot,
+        name=f"leftover-{snapshot[-8:]}",
+        note="could not be deleted after a clone or a failed snapshot",
+        consistency="crash",
+        memory_path=memory_path,
+        hardware="",
+        schedule="",
+        booked_bytes=0,
+        at_ms=tx.log_time_ms,
+    )
+    insert_snapshot(tx, vm.id, vm.node, leftover)
+    tx.event("vm.snapshot-left", "vm", vm.id, event_text("vm.snapshot-left", name=vm.name, snapshot=leftover.name))
 
 
 @since(level=3)

@@ -86,6 +86,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
     is_changeable: bool = True  # false at feature level 1
     task: StoredTask | None = None
+    is_stopped_during_task: bool = False  # a user has requested that since the task began
     memory_files: tuple[str, ...] = ()  # the files with the saved memory of its snapshots
     requested_ms: int = 0  # log time of the request for this generation; 0: it does not expire
     # The fields below hold the node's last report, which it needs because it reports differences only.

@@ -102,6 +102,7 @@ class StoredTask(Record, frozen=True, kw_only=True):
     kind: str
     task: str  # its fields in JSON
     operation: str
+    cancelled_by: str = ""  # the name of a user
 
 
 class LeftoverKind(IntEnum):

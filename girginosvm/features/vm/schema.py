@@ -191,4 +191,5 @@ END;
 """,
         level=2,
     ),
+    SchemaChange(11, "ALTER TABLE vm_task ADD COLUMN cancelled_by TEXT NOT NULL DEFAULT '';\n", level=3),
 )

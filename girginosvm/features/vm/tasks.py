@@ -1,7 +1,7 @@
 """Work on a VM that is done once, such as a snapshot, and that its desired state cannot express.
 
-A VM has at most one task, and its reconciler does nothing else meanwhile. After a crash the task is run again, so each
-must be repeatable until its end is in the log. Requests to start, stop or delete the VM wait for that.
+A VM has at most one task. After a crash the task is run again, so each must be repeatable until its end is in the log.
+A task that is cancelled also ends with its node's report, because only the node knows how far it has come.
 """
 
 from __future__ import annotations
@@ -13,12 +13,14 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, PreconditionFailed, Unavailable
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.features.vm.records import StoredTask, Vm
+from girginosvm.features.storage import service as storage
+from girginosvm.features.vm import rows
+from girginosvm.features.vm.records import Disk, StoredTask, Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
 
@@ -35,9 +37,18 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     kind: ClassVar[str]
     pauses_guest: ClassVar[bool] = False
     has_handler: ClassVar[bool] = True  # false if the task of another VM ends this one
+    is_cancellable: ClassVar[bool] = False  # by a user or a power-off; the deletion of its VM ends every task
 
     def __init_subclass__(cls) -> None:
         _TYPES[cls.kind] = cls
+
+    @property
+    def waiting_vm(self) -> str:
+        """The other VM whose task ends with this one, or an empty text."""
+        return ""
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        """Record what the node could not remove after the work, so that it is deleted later or a user can do that."""
 
     def complete(self, tx: Tx, vm: Vm, result: TaskResult) -> bool:
         """Record the result of the handler. Returns whether the VM has to be defined or started again."""
@@ -160,8 +171,48 @@ def cancel_task(tx: Tx, vm: str, code: str, problem: str, message: Message | Non
     tx.event("vm.task-failed", "vm", vm, text)
 
 
+def request_cancellation(tx: Tx, operation: str) -> bool:
+    """Let a node give up the task of an operation. Returns false if there is none, or if it cannot be cancelled."""
+    stored = tx.load_one(StoredTask, "SELECT * FROM vm_task WHERE operation = ? ORDER BY vm", (operation,))
+    if stored is not None and not decode_task(stored).has_handler:
+        others = tx.load(StoredTask, "SELECT * FROM vm_task WHERE instr(task, ?) ORDER BY vm", (stored.vm,))
+        stored = next((other for other in others if decode_task(other).waiting_vm == stored.vm), None)
+    if stored is None or not decode_task(stored).is_cancellable:
+        return False
+    tx.execute("UPDATE vm_task SET cancelled_by = ? WHERE vm = ? AND cancelled_by = ''", (tx.actor.name, stored.vm))
+    _set_step(tx, stored.vm, message("step.cancelling"))
+    return True
+
+
+def discard_volume(tx: Tx, vm: Vm, disk: Disk) -> None:
+    """Let a node delete the new volume of a task that has failed.
+
+    The VM gets a new generation, which is part of the paths of new volumes, so that the next task cannot lose its own.
+    """
+    rows.retain_disk(tx, vm, disk)
+    storage.purge_disk(tx, vm.node, disk.path)
+    rows.next_generation(tx, vm.id, power=kept_power(tx, vm))
+
+
+def task_ended(vm: str) -> PreconditionFailed:
+    """Return the error for a node that works on a task which the log no longer has."""
+    return PreconditionFailed("generation-stale", phrase("the work on VM {vm} has ended already", vm=vm))
+
+
+def _set_step(tx: Tx, vm: str, step: Message) -> None:
+    stored = _find_task(tx, vm)
+    if stored is not None:
+        operations.set_step(tx, _subject(vm, stored.created_index), step)
+        if other := decode_task(stored).waiting_vm:
+            _set_step(tx, other, step)
+
+
+def _find_task(tx: Tx, vm: str) -> StoredTask | None:
+    return tx.load_one(StoredTask, "SELECT * FROM vm_task WHERE vm = ?", (vm,))
+
+
 def _take_task(tx: Tx, vm: str) -> StoredTask | None:
-    stored = tx.load_one(StoredTask, "SELECT * FROM vm_task WHERE vm = ?", (vm,))
+    stored = _find_task(tx, vm)
     tx.execute("DELETE FROM vm_task WHERE vm = ?", (vm,))
     return stored
 
@@ -185,14 +236,18 @@ class ReportTask(Command, frozen=True, kw_only=True):
     problem_code: Annotated[str, field("Error code, if it has failed.", max_length=64)] = ""
     problem: Annotated[str, field("Description of the problem.", max_length=1000)] = ""
     problem_message: Annotated[Message | None, field("Code and values of the problem.", since=2)] = None
+    step: Annotated[Message | None, field("What the node is doing or waiting for.", since=2)] = None
+    has_leftovers: Annotated[bool, field("The node could not remove what the work has left.", since=2)] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        if not tx.one(
-            "SELECT 1 FROM vm_task t JOIN vm ON vm.id = t.vm WHERE t.vm = ? AND t.created_index = ? AND node = ?",
-            (self.vm, self.task, self.node),
-        ):
-            raise PreconditionFailed("generation-stale", phrase("the work on VM {vm} has ended already", vm=self.vm))
+        stored = _find_task(tx, self.vm)
+        if stored is None or stored.created_index != self.task or get_vm(tx, self.vm).node != self.node:
+            raise task_ended(self.vm)
+        if self.step is not None:
+            _set_step(tx, self.vm, self.step)
+        if self.has_leftovers:
+            decode_task(stored).list_leftovers(tx, get_vm(tx, self.vm))
         if self.problem_code:
             cancel_task(tx, self.vm, self.problem_code, self.problem, self.problem_message)
         elif self.result is not None:

@@ -33,6 +33,7 @@ from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_f
 from girginosvm.hypervisor.storage import qemu_img
 
 _TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest
+_ABORT_INTERVAL_S: Final = 0.5
 _FREEZE_TIMEOUT_S: Final = 60
 _PAUSE_URI: Final = "urn:girginosvm:pause:1"
 _PAUSE_KEY: Final = "girginosvm-pause"
@@ -49,13 +50,27 @@ class LibvirtSnapshots:
     async def create(self, spec: SnapshotSpec) -> Consistency:
         """See ``Snapshots``."""
         await self.delete(spec)
-        consistency = await self._with_guest(spec.vm, "creating a snapshot", lambda domain: _create(domain, spec))
+        consistency = await self._create_in_guest(spec)
         if consistency is None and spec.memory_path:
             raise HostError("domain-off", "cannot save the memory of the VM: it is not running")
         for disk in spec.disks:
             if consistency is None or disk.path not in await self._open_paths(spec.vm):
                 await qemu_img.change_disk("snapshot", "-c", spec.id, *qemu_img.qcow2_options(disk.path))
         return consistency or "stopped"
+
+    async def _create_in_guest(self, spec: SnapshotSpec) -> Consistency | None:
+        """A cancellation aborts the saving of the memory, and waits for the thread, which lets the guest continue."""
+        call = asyncio.create_task(self._with_guest(spec.vm, "creating a snapshot", lambda guest: _create(guest, spec)))
+        try:
+            return await asyncio.shield(call)
+        except asyncio.CancelledError:
+            while not call.done():
+                if spec.memory_path:
+                    with contextlib.suppress(HostError):  # the job has not begun yet, or has ended
+                        await self._with_guest(spec.vm, "cancelling a snapshot", lambda guest: guest.abortJob())
+                await asyncio.wait([call], timeout=_ABORT_INTERVAL_S)
+            await asyncio.gather(call, return_exceptions=True)
+            raise
 
     async def resume_guest(self, vm: str) -> None:
         """See ``Snapshots``."""

@@ -17,10 +17,9 @@ from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.storage import pool_directory
-from girginosvm.hypervisor.storage.qemu_img import qemu_img
+from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S, qemu_img
 
 _PARTIAL_SUFFIX: Final = ".part"
-_COPY_TIMEOUT_S: Final = 3600.0
 
 
 class DirectoryVolumes:
@@ -152,7 +151,7 @@ async def _build(partial: Path, spec: VolumeSpec) -> None:
             spec.base,
             str(partial),
             writes_bytes=maximum,
-            timeout_s=_COPY_TIMEOUT_S,
+            timeout_s=COPY_TIMEOUT_S,
         )
         await qemu_img("resize", "-q", "-f", spec.format, str(partial), str(spec.size_bytes), writes_bytes=maximum)
     elif spec.base:

@@ -23,7 +23,8 @@ _MEMORY_BYTES: Final = 2 * GIB
 _DEFAULT_TIMEOUT_S: Final = 30
 _CHECK_TIMEOUT_S: Final = 300
 _LARGEST_FILE_BYTES: Final = 2**63 - 1  # for a disk that exists, its own size is the limit
-_CONVERT_TIMEOUT_S: Final = 30 * 86_400  # many terabytes; it can be cancelled
+COPY_TIMEOUT_S: Final = 30 * 86_400  # many terabytes; it can be cancelled
+_STALL_S: Final = 1800  # without any progress; the final flush of a slow disk shows none
 _PROGRESS: Final = re.compile(rb"\((\d+\.\d+)/100%\)")
 # Exit codes of `qemu-img check`: 0 no errors, 2 corrupt, 3 leaked clusters only, 1 and 63 not checked.
 _USABLE: Final = (0, 3)
@@ -36,7 +37,7 @@ async def _run_limited(
     limits = (f"--as={_MEMORY_BYTES}", f"--cpu={int(timeout_s)}", f"--fsize={writes_bytes}", "--core=0")
     no_network = ("unshare", "--net", "--") if os.geteuid() == 0 else ()
     command = ("prlimit", *limits, "--", *no_network, "qemu-img", *arguments)
-    return await run(*command, timeout_s=timeout_s, on_output=on_output, ends_with_us=True)
+    return await run(*command, timeout_s=timeout_s, on_output=on_output, ends_with_us=True, stall_s=_STALL_S)
 
 
 async def qemu_img(*arguments: str, writes_bytes: int, timeout_s: float = _DEFAULT_TIMEOUT_S) -> None:
@@ -74,7 +75,7 @@ async def convert(
     options = ("-p", "-n", "-t", "writeback", *limit, *state, "-f", source.format, "-O", target.format)
     result = await _run_limited(
         *("convert", *options, source.path, target.path),
-        timeout_s=_CONVERT_TIMEOUT_S,
+        timeout_s=COPY_TIMEOUT_S,
         writes_bytes=_LARGEST_FILE_BYTES,
         on_output=report,
     )
@@ -83,7 +84,7 @@ async def convert(
 
 async def change_disk(*arguments: str) -> None:
     """Run a command that changes the tables of a VM's disk."""
-    await qemu_img(*arguments, writes_bytes=_LARGEST_FILE_BYTES, timeout_s=_CONVERT_TIMEOUT_S)
+    await qemu_img(*arguments, writes_bytes=_LARGEST_FILE_BYTES, timeout_s=COPY_TIMEOUT_S)
 
 
 def qcow2_options(path: str) -> tuple[str, ...]:

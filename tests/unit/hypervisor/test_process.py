@@ -39,3 +39,13 @@ async def test_run_reports_missing_and_failing_programs() -> None:
         await run("no-such-program")
     with pytest.raises(HostError, match="No such file"):
         await run_checked("ls", "/no/such/path")
+
+
+async def test_program_that_makes_no_progress_is_killed() -> None:
+    with pytest.raises(HostError, match="made no progress"):
+        await run("sleep", "600", timeout_s=600, stall_s=0.05)
+
+
+async def test_program_that_makes_progress_runs_until_its_time_limit() -> None:
+    with pytest.raises(HostError, match="did not finish"):
+        await run("dd", "if=/dev/zero", "of=/dev/null", timeout_s=2.5, stall_s=1)

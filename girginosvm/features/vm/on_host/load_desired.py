@@ -30,6 +30,8 @@ from girginosvm.state.sqlite import Row
 _D = TypeVar("_D", bound=Disk)
 _ON_THIS_NODE: Final = "vm.node = ?"
 _ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
+_LATER_STOP: Final = """SELECT 1 FROM operation
+  WHERE subject_id = ? AND kind = 'vm.stop' AND (state = 'running' OR created_index > ?) LIMIT 1"""
 
 
 class _VmWithReport(Vm, frozen=True, kw_only=True):
@@ -137,7 +139,8 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
 
     extras: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for row in rows_of("vm_task"):
-        extras[row["vm"]]["task"] = to_record(StoredTask, row)
+        task = extras[row["vm"]]["task"] = to_record(StoredTask, row)
+        extras[task.vm]["is_stopped_during_task"] = bool(reader.one(_LATER_STOP, (task.vm, task.created_index)))
     for row in rows_of("vm_restart"):
         extras[row["vm"]]["reported_lacks"] = row["lacks"]
     for row in rows_of("vm_option"):

@@ -17,10 +17,15 @@ from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Do nothing until something changes, or until ``until_ms``."""
+    """Do nothing until something changes, or until ``until_ms``.
+
+    A request fails with the message when it has waited for ``WAIT_LIMIT_MS``. A wait that ``is_expected`` has no such
+    limit: it is for a download that goes on, or for the guest, which a user can power off.
+    """
 
     message: Message
     until_ms: int = 0
+    is_expected: bool = False
 
 
 class EnsureVolume(msgspec.Struct, frozen=True):
@@ -127,6 +132,7 @@ _TRANSIENT_PAUSES: Final = frozenset(
 RESUME_INTERVAL_MS: Final = 30_000
 # Time between two shutdown requests. A guest that is still starting ignores them.
 SHUTDOWN_INTERVAL_MS: Final = 20_000
+WAIT_LIMIT_MS: Final = 10 * 60_000
 
 
 class ObservedVm(msgspec.Struct, frozen=True):
@@ -160,10 +166,10 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     if desired.adopted:
         return _plan_adopted(desired, observed)
     if pending := _pending_image(desired, observed):
-        return (Wait(pending),)
+        return (Wait(pending, is_expected=pending.code != "step.image-fails"),)
     steps = _plan_files(desired, observed)
     if pending := _pending_replica(desired, observed):  # defining the domain meanwhile makes a failover faster
-        return (*steps, *(() if _has_guest(domain) else _plan_definition(desired, domain)), Wait(pending))
+        return (*steps, *(() if has_guest(domain) else _plan_definition(desired, domain)), Wait(pending))
     if desired.power == "off":
         return (*steps, *_plan_stopped(desired, observed))
     return (*steps, *_plan_running(desired, observed))
@@ -177,17 +183,18 @@ def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | Non
     domain = observed.domain
     if domain is None or domain.generation > desired.generation:
         return None
-    if not (is_hung(domain) or (domain.managed and _has_guest(domain))):
+    if not (is_hung(domain) or (domain.managed and has_guest(domain))):
         return None
     if desired.deletion:  # otherwise the power-off is the first step of the deletion
         return PowerOff("it is being deleted") if is_hung(domain) else None
     if desired.power == "off":
-        return _forced_stop(desired, observed)
+        return forced_stop(desired, observed)
     is_reset = desired.reboot_force and _reboot_is_due(desired, domain) and not _is_expired(desired, observed)
     return PowerOff("it is reset") if is_reset and is_hung(domain) else None
 
 
-def _forced_stop(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+def forced_stop(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+    """Return the power-off of a VM that is to be off, if that was requested or its time for a shutdown is over."""
     if desired.stop_mode == "force":
         return PowerOff("a user has requested it")
     if desired.stop_deadline_ms and observed.now_ms >= desired.stop_deadline_ms:
@@ -230,7 +237,7 @@ def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     steps: list[Step] = []
     if not desired.reported_generation:
         steps += [EnsureVolume(disk) for disk in missing]
-    elif desired.power == "on" and not _has_guest(observed.domain):
+    elif desired.power == "on" and not has_guest(observed.domain):
         steps += [VolumeMissing(disk.path) for disk in missing]
     if not observed.seed_written:
         steps.append(EnsureSeed())
@@ -243,7 +250,7 @@ def _unreadable_pool(desired: DesiredVm, observed: ObservedVm) -> RequirePool | 
     return next((RequirePool(directory) for directory in directories if directory in observed.unreadable), None)
 
 
-def _has_guest(domain: ObservedDomain | None) -> bool:
+def has_guest(domain: ObservedDomain | None) -> bool:
     """Whether the domain has a guest, running or paused."""
     return domain is not None and domain.power in (PowerState.RUNNING, PowerState.PAUSED)
 
@@ -279,8 +286,8 @@ def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     if resume and isinstance(resume[-1], Wait):
         return resume
     if observed.host_shuts_down:  # a paused guest could not react to the host's request
-        return (*resume, Wait(message("step.host-shutdown")))
-    if domain is None or not _has_guest(domain):
+        return (*resume, Wait(message("step.host-shutdown"), is_expected=True))
+    if domain is None or not has_guest(domain):
         return (Start("its desired state is on"), Done())
     if not _reboot_is_due(desired, domain):
         return (*resume, Done())
@@ -294,7 +301,7 @@ def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
 
     That is ``devices``, ``size`` (which includes firmware and processor), or an empty text for nothing.
     """
-    if desired.adopted or domain is None or not _has_guest(domain):
+    if desired.adopted or domain is None or not has_guest(domain):
         return ""
     serials = {desired.seed_serial, *map(desired.disk_serial, desired.disks)}
     serials |= {drive_serial(boots_iso=desired.options.boots_iso)} if desired.options.iso else set()
@@ -355,20 +362,20 @@ def _reboot_is_due(desired: DesiredVm, domain: ObservedDomain | None) -> bool:
 
 def _plan_stopped(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     steps = _plan_definition(desired, observed.domain)
-    if not _has_guest(observed.domain):
+    if not has_guest(observed.domain):
         return (*steps, Done())
     return (*steps, *_plan_shutdown(desired, observed))
 
 
 def _plan_shutdown(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
-    if power_off := _forced_stop(desired, observed):
+    if power_off := forced_stop(desired, observed):
         return (power_off, Done())
     is_expired = _is_expired(desired, observed)
     if observed.shutdown_sent_ms is not None:
         repeat_ms = 0 if is_expired else observed.shutdown_sent_ms + SHUTDOWN_INTERVAL_MS
         if is_expired or observed.now_ms < repeat_ms:
             next_ms = min(filter(None, (repeat_ms, desired.stop_deadline_ms)), default=0)
-            return (Wait(message("step.stops"), next_ms),)
+            return (Wait(message("step.stops"), next_ms, is_expected=True),)
     elif is_expired and not desired.stop_deadline_ms:
         return (Expire(), Done())
     domain = observed.domain
@@ -376,7 +383,7 @@ def _plan_shutdown(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
     resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
     if resume and isinstance(resume[-1], Wait):
         return resume
-    return (*resume, Shutdown(), Wait(message("step.stop-asked"), desired.stop_deadline_ms))
+    return (*resume, Shutdown(), Wait(message("step.stop-asked"), desired.stop_deadline_ms, is_expected=True))
 
 
 def _plan_adopted(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
@@ -385,7 +392,7 @@ def _plan_adopted(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return (Wait(message("step.domain-gone")),)
     steps: tuple[Step, ...] = (Adopt(),) if not domain.managed or domain.generation < desired.generation else ()
     if desired.power == "off":
-        return (*steps, *(_plan_shutdown(desired, observed) if _has_guest(domain) else (Done(),)))
+        return (*steps, *(_plan_shutdown(desired, observed) if has_guest(domain) else (Done(),)))
     reason = _network_not_ready(desired, observed)
     if reason:
         return (*steps, Wait(reason))
@@ -399,7 +406,7 @@ def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
     # Disks that are retained need not be seen, unless it is unknown whether they were created.
     needs_disks = desired.deletion == "purge" or desired.memory_files or not desired.reported_generation
     if needs_disks and (pool := _unreadable_pool(desired, observed)):
-        power_off = (PowerOff("it is being deleted"),) if domain and domain.managed and _has_guest(domain) else ()
+        power_off = (PowerOff("it is being deleted"),) if domain and domain.managed and has_guest(domain) else ()
         return (*power_off, pool, Done())
     purged = desired.disks if desired.deletion == "purge" else ()
     paths = tuple(disk.path for disk in purged if not disk.is_replicated)  # the replica reconciler deletes the others
@@ -412,7 +419,7 @@ def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
         # domain.
         if desired.adopted and not domain.managed:
             steps.append(Adopt())
-        if _has_guest(domain):
+        if has_guest(domain):
             steps.append(PowerOff("it is being deleted"))
         steps.append(Undefine())
     return (*steps, RemoveFiles(paths), Done())

@@ -1,7 +1,7 @@
 """Brings the VMs of this node to their desired state.
 
-A round never waits for a VM. It observes the host once, plans the steps of each VM (``plan``) and starts a task for
-each one that needs some. The end of the task starts the next round, and only what that one observes is reported as
+A round never waits for a VM. It observes the host once, plans the steps of each VM (``plan``) and starts them for
+each one that needs some. Their end starts the next round, and only what that one observes is reported as
 done.
 """
 
@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.errors import HostError, Problem, Unavailable
 from girginosvm.core.host.host_types import Firmware, ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.core.texts.phrases import phrase
@@ -23,6 +23,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.uefi.transfer import report_last_variables
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host import task_plan
 from girginosvm.features.vm.on_host.host_state import HostState, observe_host, pools_in_use
 from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vms, moving_vms
 from girginosvm.features.vm.on_host.report_diff import build_report, has_changed
@@ -54,7 +55,7 @@ class _LocalState(msgspec.Struct):
     files_removed: bool = False
     step: str = ""  # the last step that was reported
     failed_generation: int = 0  # the last generation that was reported as failed
-    task_generation: int = 0  # the generation that the current task works on
+    planned_generation: int = 0  # the generation of the current steps
     cancellable_step: plans.Step | None = None  # the current step, if it can be cancelled
     done_generation: int = 0  # the newest generation that was observed as done, reported or not
     was_running: bool = False  # this process has seen the guest running
@@ -63,10 +64,15 @@ class _LocalState(msgspec.Struct):
     disks_measured: bool = False
     report_generation: int = 0  # the generation that the last report was sent for
     unreported_stop: ObservedDomain | None = None  # the domain after a stop that the cluster does not know of yet
+    waiting_since: tuple[int, int] | None = None  # the generation that waits for something unexpected, and since when
 
 
 def _power_off_subject(vm: DesiredVm) -> str:
     return f"{vm.id} power-off"
+
+
+def _task_subject(vm: DesiredVm) -> str:
+    return f"{vm.id} task"
 
 
 def _seed_inputs(vm: DesiredVm) -> object:
@@ -96,6 +102,7 @@ class VmReconciler:
         self._task_executor = TaskExecutor(context, self._step_executor)
         self._acceleration_known = False
         self._generations: dict[str, int] = {}
+        self._deleted: frozenset[str] = frozenset()
         self._local_states: dict[str, _LocalState] = {}
         self._reported_unmanaged = b""
         self._next_log_rotation_ms = 0
@@ -118,6 +125,8 @@ class VmReconciler:
             await asyncio.to_thread(self._rotate_serial_logs, vms, host)
             self._next_log_rotation_ms = self._context.clock.monotonic_ms() + _LOG_ROTATION_MS
         self._generations = {vm.id: vm.generation for vm in vms}
+        self._deleted = frozenset(vm.id for vm in vms if vm.deletion)
+        self._task_executor.forget_ended(vms)
         for deleted in self._local_states.keys() - self._generations.keys() - active:
             del self._local_states[deleted]
         waits = [self._reconcile_vm(vm, host, queue, active, is_leaving=vm.id in leaving) for vm in vms]
@@ -126,17 +135,23 @@ class VmReconciler:
     def _reconcile_vm(
         self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str], *, is_leaving: bool
     ) -> float | None:
-        """Start or cancel the task of one VM. A bug here does not stop the work on the others."""
+        """Start or cancel the work on one VM. A bug here does not stop the work on the others."""
         try:
             domain = host.domains.get(vm.id)
             is_active = not active.isdisjoint((vm.id, _power_off_subject(vm)))
-            if is_leaving or is_active or vm.task is not None:
+            if is_leaving or is_active:
                 self._report_responsiveness(vm, domain, queue)
             if is_leaving:  # only the migration acts on it, and its state is reported again when that has ended
                 return None
+            if vm.task is not None:
+                self._steer_task(vm, host, queue, active)
             if is_hung(domain):
                 return self._handle_hung_vm(vm, host, queue, active)
-            return self._cancel_outdated_task(vm, queue) if is_active else self._start_task(vm, host, queue)
+            if vm.task is not None:
+                return self._watch_during_task(vm, host, queue, active)
+            if _task_subject(vm) in active:  # its end starts the next round
+                return self._end_pause(_task_subject(vm), queue)
+            return self._cancel_outdated_steps(vm, queue) if is_active else self._start_steps(vm, host, queue)
         except Exception as error:
             self._context.log.error("vm.bug", vm=vm.name, detail=repr(error))
             return None
@@ -187,21 +202,54 @@ class VmReconciler:
             self._report_if_changed(vm, queue, build_report(vm, observed.domain, node=self._context.node))
         elif subject not in active:
             queue.submit(subject, partial(self._run_steps, vm, observed.domain, (power_off, plans.Done())))
-        if queue.is_backing_off(vm.id):  # what has failed is tried again as soon as QEMU answers or has ended
-            queue.cancel(vm.id)
+        for failed in (vm.id, _task_subject(vm)):  # they are tried again as soon as QEMU answers or has ended
+            self._end_pause(failed, queue)
         return _MAX_WAIT_S
 
-    def _cancel_outdated_task(self, vm: DesiredVm, queue: WorkQueue) -> float | None:
-        """Cancel the task of an active VM if it is no longer needed. Returns the seconds until the next check."""
+    def _end_pause(self, subject: str, queue: WorkQueue) -> float:
+        if queue.is_backing_off(subject):
+            queue.cancel(subject)
+        return _MAX_WAIT_S
+
+    def _steer_task(self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str]) -> None:
+        """Start or cancel the task of a VM. It does not start beside a step, or while its guest cannot be asked."""
+        assert vm.task is not None
+        if not decode_task(vm.task).has_handler:
+            return
+        observed, subject = self._observed_vm(vm, self._local_state(vm), host), _task_subject(vm)
+        reason = task_plan.cancellation(vm, observed, self._deleted)
+        if reason is not None and self._task_executor.cancel(vm, reason):
+            self._end_pause(subject, queue)
+        has_steps = any(each in active and not queue.is_backing_off(each) for each in (vm.id, _power_off_subject(vm)))
+        if subject not in active and not has_steps and task_plan.may_run(vm, observed):
+            queue.submit(subject, partial(self._task_executor.run, vm))
+
+    def _watch_during_task(self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str]) -> float:
+        """Power a VM off if that is requested, give it the steps that its task allows, or report its state."""
+        state, subject = self._local_state(vm), _power_off_subject(vm)
+        observed = self._observed_vm(vm, state, host)
+        if power_off := task_plan.power_off(vm, observed):
+            if subject not in active:
+                queue.submit(subject, partial(self._run_steps, vm, observed.domain, (power_off, plans.Done())))
+            return _MAX_WAIT_S
+        if not active.isdisjoint((vm.id, subject)):
+            return self._cancel_outdated_steps(vm, queue)
+        if released := self._task_executor.released_vm(vm):
+            return self._start_steps(released, host, queue) or _MAX_WAIT_S
+        if report := task_plan.report(vm, observed, self._context.node):
+            self._report_if_changed(vm, queue, report)
+        return _MAX_WAIT_S
+
+    def _cancel_outdated_steps(self, vm: DesiredVm, queue: WorkQueue) -> float:
+        """Cancel the steps of a VM if they are no longer needed. Returns the seconds until the next check."""
         stop_in_s = None
         if vm.power == "off" and vm.stop_deadline_ms:
             stop_in_s = (vm.stop_deadline_ms - self._context.log_clock.now_ms()) / 1000
         deadline_passed = stop_in_s is not None and stop_in_s <= 0
         state = self._local_state(vm)
-        if queue.is_backing_off(_power_off_subject(vm)):  # QEMU has ended after all
-            queue.cancel(_power_off_subject(vm))
+        self._end_pause(_power_off_subject(vm), queue)  # QEMU has ended after all
         if queue.is_backing_off(vm.id):
-            is_outdated = state.task_generation != vm.generation
+            is_outdated = state.planned_generation != vm.generation
         elif isinstance(state.cancellable_step, plans.EnsureVolume):
             is_outdated = bool(vm.deletion)  # a stopped VM still needs its disk
         else:
@@ -212,22 +260,21 @@ class VmReconciler:
         # The VM is checked again in any case, because no event says that QEMU has begun to hang.
         return _MAX_WAIT_S if stop_in_s is None or deadline_passed else max(_MIN_WAIT_S, min(stop_in_s, _MAX_WAIT_S))
 
-    def _start_task(self, vm: DesiredVm, host: HostState, queue: WorkQueue) -> float | None:
+    def _start_steps(self, vm: DesiredVm, host: HostState, queue: WorkQueue) -> float | None:
         """Start the steps that a VM needs, or report its state. Returns the seconds until the next check."""
         state = self._local_state(vm)
         observed = self._observed_vm(vm, state, host)
-        if vm.task is not None:
-            if decode_task(vm.task).has_handler and not observed.host_shuts_down:  # some tasks start a guest
-                queue.submit(vm.id, partial(self._task_executor.run, vm))
-            return None
+        state.planned_generation = vm.generation
         # Without a quorum the database does not have the newest generation that was reached.
         generation = max(vm.reported_generation, state.done_generation)
         steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)
         last = steps[-1]
+        problem = self._overdue(vm, last, observed.now_ms)
         if len(steps) > 1:
-            queue.submit(vm.id, partial(self._run_steps, vm, observed.domain, steps))
+            run = partial(self._run_steps, vm, observed.domain, steps)
+            queue.submit(vm.id, run if vm.task is None else partial(self._task_executor.run_beside, vm, run))
         elif isinstance(last, plans.Wait):
-            report = build_report(vm, observed.domain, node=self._context.node, step=last.message)
+            report = build_report(vm, observed.domain, node=self._context.node, step=last.message, problem=problem)
             self._report_if_changed(vm, queue, report)
         else:
             state.done_generation = vm.generation
@@ -247,10 +294,24 @@ class VmReconciler:
             return max(_MIN_WAIT_S, min(left_s, _MAX_WAIT_S))
         return None
 
+    def _overdue(self, vm: DesiredVm, last: plans.Step, now_ms: int) -> Problem | None:
+        """Return the problem of a VM whose plan has ended in an unexpected wait for too long. It keeps waiting."""
+        state = self._local_state(vm)
+        if not isinstance(last, plans.Wait) or last.is_expected:
+            state.waiting_since = None
+            return None
+        if state.waiting_since is None or state.waiting_since[0] != vm.generation:
+            state.waiting_since = (vm.generation, now_ms)
+        if now_ms - state.waiting_since[1] < plans.WAIT_LIMIT_MS:
+            return None
+        minutes = plans.WAIT_LIMIT_MS // 60_000
+        return HostError(
+            "wait-timeout", phrase("no progress for {minutes} minutes: {why}", minutes=minutes, why=last.message)
+        )
+
     def _observed_vm(self, vm: DesiredVm, state: _LocalState, host: HostState) -> plans.ObservedVm:
         """Combine what the host shows with what this process knows."""
         domain = host.domains.get(vm.id)
-        state.task_generation = vm.generation
         state.was_running = state.was_running or (domain is not None and domain.power is PowerState.RUNNING)
         pools = pools_in_use(vm, domain) if domain else set()
         return plans.ObservedVm(
@@ -267,6 +328,7 @@ class VmReconciler:
             resumed_ms=state.resumed_ms,
             host_shuts_down=self._context.host_shutdown.has_begun(),
             request_confirmed=state.confirmed_generation == vm.generation,
+            unreadable=host.unreadable,
         )
 
     def _report_if_changed(self, vm: DesiredVm, queue: WorkQueue, report: ReportVm) -> None:
@@ -275,7 +337,9 @@ class VmReconciler:
         Reports are tasks of their own, so that one that fails without a quorum does not keep a VM from starting.
         """
         state, subject = self._local_state(vm), f"{vm.id} report"
-        if not has_changed(vm, report, state.step) and state.unreported_stop is None:
+        # The operation of a new request does not have the step yet.
+        last_step = state.step if state.report_generation == vm.generation else ""
+        if not has_changed(vm, report, last_step) and state.unreported_stop is None:
             state.step = report.step
         elif subject not in queue.active():
             state.report_generation = vm.generation

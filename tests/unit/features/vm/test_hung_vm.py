@@ -70,4 +70,4 @@ async def test_hung_vm_is_powered_off_while_its_work_waits(harness, waiting, com
     await hang(harness, vm)
     harness.run(ending(vm=vm, force=True))
     await harness.wait_for(lambda: state(harness, vm) == "stopped", "the power-off")
-    assert waiting in harness.host.state.waiting
+    assert command is CreateSnapshot or waiting in harness.host.state.waiting  # the snapshot is cancelled

@@ -128,12 +128,12 @@ async def test_node_with_old_database_does_not_revert_again(harness):
     assert events_of(harness, vm) == before
 
 
-async def test_stop_waits_for_a_snapshot_and_another_change_is_refused(harness):
+async def test_shutdown_waits_for_a_snapshot_and_another_change_is_refused(harness):
     vm = await running(harness, "web")
     snapshot = harness.run(CreateSnapshot(vm=vm, memory=True))
     with pytest.raises(Problem, match=r"vm\.snapshot has not ended"):
         harness.run(AddDisk(vm=vm, size_gb=1))
-    assert (await do(harness, StopVm(vm=vm, force=True)), finished_state(harness, snapshot)) == ("done", "done")
+    assert (await do(harness, StopVm(vm=vm)), finished_state(harness, snapshot)) == ("done", "done")
 
 
 async def test_network_reset_boots_with_a_seed_that_has_no_user_data(harness):

@@ -129,10 +129,10 @@ def test_shutdown_request_is_repeated_for_15_minutes() -> None:
     off = desired(power="off", stop_mode="graceful", requested_ms=1000)
     running = domain()
     waiting = plan(off, observed(domain=running, shutdown_sent_ms=1000, now_ms=20_999))
-    assert waiting == (Wait(message("step.stops"), 21_000),)
+    assert waiting == (Wait(message("step.stops"), 21_000, is_expected=True),)
     assert kinds(plan(off, observed(domain=running, shutdown_sent_ms=1000, now_ms=21_000))) == [Shutdown, Wait]
     late = plan(off, observed(domain=running, shutdown_sent_ms=900_000, now_ms=1_000_000))
-    assert late == (Wait(message("step.stops")),)
+    assert late == (Wait(message("step.stops"), is_expected=True),)
 
 
 def test_graceful_stop_asks_and_then_waits() -> None:

@@ -1,0 +1,77 @@
+"""The command that cancels the work of an operation, or of all operations of a batch."""
+
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.migration.commands import CancelMigration
+from girginosvm.features.operation.records import Operation, find_operation
+from girginosvm.features.vm import tasks
+from girginosvm.state.tx import Tx
+
+_MIGRATIONS: Final = frozenset({"vm.migrate", "vm.move-disks", "vm.replicate", "vm.unreplicate"})
+# Requests that are part of the desired state are ended by another request.
+_OTHER_COMMANDS: Final = {
+    "vm.create": "girginosvm vm delete {name} --force --purge",
+    "vm.start": "girginosvm vm stop {name} --force",
+    "vm.stop": "girginosvm vm start {name}",
+    "vm.reboot": "girginosvm vm reboot {name} --force",
+    "image.pull": "girginosvm image rm {name}",
+}
+_PARTS_OF_BATCH: Final = """SELECT operation.* FROM batch_result JOIN operation ON operation.id = batch_result.operation
+  WHERE batch = ? AND batch_result.state = 'running' ORDER BY n"""
+
+
+@action(
+    "POST /v1/operations/{operation}/cancel",
+    cli="operation cancel",
+    permission="operation.cancel",
+    summary="Cancel long work, such as a clone or a migration",
+    audit="cancel operation {operation}",
+    response=dict[str, str],
+    status=202,
+    levels=(3,),
+)
+class CancelOperation(Command, frozen=True, kw_only=True):
+    """For a clone, a new disk, a rebuild, a snapshot, a migration, and a batch of those. The node stops the work and
+    removes what it has made; the operation then fails, and the VM is as before. Work that is nearly complete is
+    finished instead."""
+
+    operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        row = find_operation(tx, self.operation)
+        if row is None:
+            raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
+        kind, name = row.kind, row.subject_name
+        parts = tx.load(Operation, _PARTS_OF_BATCH, (row.id,)) if row.resource == "batch" else [row]
+        if not sum(_cancel(tx, part) for part in parts):
+            if row.state != "running":
+                raise Conflict(
+                    "not-cancellable", phrase("operation {kind} of {name} has ended already", kind=kind, name=name)
+                )
+            detail = phrase("operation {kind} of {name} cannot be cancelled", kind=kind, name=name)
+            raise Conflict("not-cancellable", detail, hint=_hint(row))
+        subject = row.subject_id.partition("/")[0]
+        tx.event("operation.cancelled", row.resource, subject, event_text("operation.cancelled", kind=kind, name=name))
+        return {"cancelled": self.operation}
+
+
+def _cancel(tx: Tx, row: Operation) -> bool:
+    """Let a node stop the work of an operation. Returns whether it will."""
+    is_migration = row.kind in _MIGRATIONS and row.state == "running"
+    if is_migration and tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row.subject_id,)):
+        CancelMigration(vm=row.subject_id).apply(tx)
+        return True
+    return tasks.request_cancellation(tx, row.id)
+
+
+def _hint(row: Operation) -> Message:
+    if row.resource != "batch" and row.kind in _OTHER_COMMANDS:
+        return phrase(
+            "another request ends it: {command}", command=_OTHER_COMMANDS[row.kind].format(name=row.subject_name)
+        )
+    return phrase("wait for its end; girginosvm operation fail {operation} only stops the waiting", operation=row.id)

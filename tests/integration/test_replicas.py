@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ import pytest
 
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.replica_link import ReplicaLink
+from girginosvm.state import sqlite
 from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, start_voters
 from tests.support.node_processes import Node, create_qcow2
@@ -115,6 +117,16 @@ def test_replicated_vm_moves_without_copying_its_disks(pair: Pair, vm: str) -> N
         lambda: {node: row["role"] for node, row in copies(first, vm).items()} == {"n1": "secondary", "n2": "primary"},
         "the roles to change",
     )
+
+
+def test_stopped_replicated_vm_moves_and_stays_off(pair: Pair, vm: str) -> None:
+    first, second = pair.values()
+    prepare(first, vm)
+    wait_until_in_sync(first, vm)
+    assert wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/stop", {"force": True}))["state"] == "done"
+    assert wait_for_end(first, migrate(first, vm))["state"] == "done"
+    assert power_of(second, vm) == "stopped"
+    first.wait_until(lambda: not power_of(first, vm), "the domain to leave n1")
 
 
 def test_disks_move_to_another_pool_while_vm_runs(pair: Pair, vm: str) -> None:
@@ -266,12 +278,18 @@ def test_protected_vm_fails_over_after_kills_of_its_agent(start_node: StartNode)
         assert not third.call("POST", f"/v1/admin/ha/vm/{vm}/drill")["would_fail_over"]
         third.call("POST", f"/v1/vms/{vm}/ha/resume", {})
     wait_for_protection(True)
+    third.wait_until(lambda: count_reported_voters(third) == 3, "the leader's report of the voters")
     lose_power(first, vm)
     history = third.wait_for("/v1/ha/history", lambda reply: any(row["running_at"] for row in reply["items"]))
     assert (history["items"][0]["action"], power_of(second, vm)) == ("failover", "running")
     assert third.call("GET", "/v1/admin/ha/vm/flaps")["items"][0]["failovers"] == 1
     assert third.call("GET", "/v1/ha/summary?window=1h")["stale_after_s"] == 10
     resource_of(vm).path.unlink()
+
+
+def count_reported_voters(node: Node) -> int:
+    with closing(sqlite.open_reader(node.root / "var/lib/girginosvm/db/state.db")) as reader:
+        return len(sqlite.fetch_all(reader, "SELECT member FROM member_vote ORDER BY member"))
 
 
 def resource_of(vm: str) -> ReplicaLink:

@@ -242,7 +242,6 @@ def test_space_of_a_forgotten_disk_is_not_offered_to_new_disks(lab: Lab) -> None
     assert available_mib <= free_mib, f"{available_mib} MiB are offered to new disks, and {free_mib} MiB are free"
 
 
-@pytest.mark.xfail(reason="the saved definition brings back the old limits", raises=AssertionError)
 def test_revert_with_memory_keeps_the_present_disk_limit(lab: Lab) -> None:
     vm = lab.create("web")
     lab.do(f"/v1/vms/{vm}/snapshots", name="warm", memory=True)
@@ -272,7 +271,6 @@ def test_slow_source_keeps_the_tpm_of_a_deleted_vm_only_with_its_disks(lab: Lab)
     assert (lab.h2.state / "libvirt/swtpm" / vm).exists() == is_retained
 
 
-@pytest.mark.xfail(reason="a clone gets new UEFI variables", raises=AssertionError)
 def test_clone_has_the_uefi_variables_of_its_original(lab: Lab) -> None:
     vm = lab.create("web", firmware="uefi", memory_mb=128)
     lab.do(f"/v1/vms/{vm}/stop", force=True)

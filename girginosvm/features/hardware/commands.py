@@ -17,6 +17,7 @@ from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.uefi.service import forget_variables
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
@@ -203,6 +204,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             require_capacity(tx, row, memory_bytes=memory_bytes - row.memory_bytes, firmware="")
         if changes_firmware:
             _require_firmware_on_all_nodes(tx, row, options)
+        if options.secure_boot != before.secure_boot:
+            forget_variables(tx, self.vm)
         return changes_cores or changes_firmware
 
     def _set_processor(self, tx: Tx, row: Vm) -> bool:

@@ -157,7 +157,6 @@ def test_vm_that_is_reported_as_off_has_its_last_variables_in_the_log():
     simulate(scenario)
 
 
-@pytest.mark.xfail(reason="the log keeps the variables without keys", raises=AssertionError)
 def test_change_of_secure_boot_resets_the_variables_in_the_log():
     async def scenario(cluster):
         vm = await create_vm(cluster)

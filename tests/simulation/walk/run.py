@@ -12,6 +12,7 @@ from girginosvm.features.registry import REGISTRY
 from tests.simulation.walk import incidents, invariants, join
 from tests.simulation.walk.audit import Audit
 from tests.simulation.walk.cluster import Cluster
+from tests.simulation.walk.guest_states import GuestStates
 from tests.simulation.walk.markers import Markers
 
 SETTLE_S = 400  # several times the longest pause between two attempts of a reconciler
@@ -32,7 +33,7 @@ class Run:
     def __init__(self, world, cluster):
         self.world, self.markers, self.history = world, Markers(), []
         self.cluster = self._main_cluster = cluster
-        self.audit = Audit()
+        self.audit, self._guest_states = Audit(), GuestStates()
         self._violations = []
         self._started = []  # the operations since the last check, each with its command and its line of the history
 
@@ -92,11 +93,13 @@ class Run:
         self._read_results()
         violations = [
             *(differences or self.markers.find_violations(self.cluster)),
+            *(() if differences else self._guest_states.find_violations(self.cluster)),
             *self._violations,
             *self._find_bugs(),
         ]
         if violations:
             raise BrokenInvariant(violations, self)
+        await self._guest_states.write(self.cluster)
         self.markers.write(self.cluster)
 
     def _record(self, text):
@@ -115,6 +118,7 @@ class Run:
             name, vms = command.single.action.name, {part.vm: vms[part.vm] for part in parts if not part.refusal}
         for vm in vms.values():
             self.markers.note(name, fields, vm, request, clone=result.get("vm"))
+            self._guest_states.note(name, fields, vm, clone=result.get("vm"))
         if result.get("operation") and result.get("accepted") != 0:
             self.audit.expect_event(request)
         if name == "ForgetDisk":

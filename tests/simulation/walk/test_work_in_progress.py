@@ -1,0 +1,173 @@
+"""Each removal, join and recovery meets each kind of work in progress. It is refused, or ends the work cleanly.
+
+The walk's invariants say what "cleanly" means: no operation still runs, each volume is in a list, and each disk has
+what its guest has written.
+"""
+
+from itertools import product
+
+import pytest
+
+from girginosvm.features.registry import REGISTRY
+from tests.simulation.walk import join
+from tests.simulation.walk.sequences import run_sequence
+from tests.simulation.walk.work_in_progress import WORK
+
+# By the name of the object: its removal, and the code with which that is refused.
+REMOVALS = {
+    "big": ("RemovePool", "pool", "pool-in-use"),
+    "other": ("RemoveImage", "image", "image-in-use"),
+    "cd": ("RemoveImage", "image", "image-in-use"),
+    "lan": ("RemoveNetwork", "network", "network-in-use"),
+    "private": ("RemoveVpc", "vpc", "network-in-use"),
+    "vps-1": ("RemovePlan", "plan", ""),
+    "admins": ("RemoveGroup", "group", "group-in-use"),
+    "h2": ("RemoveMember", "member", "node-has-machines"),
+}
+
+
+async def remove_objects(run, work):
+    refused = set()
+    for name, (command, field, code) in REMOVALS.items():
+        if (result := await run.do(command, **{field: name})) not in ("", "image-missing"):
+            assert result == code
+            refused.add(name)
+    assert refused == work.needs
+
+
+async def remove_parts_of_vms(run, work):
+    for vm in run.cluster.vms():
+        for schedule in run.cluster.list("ListSchedules", vm=vm.id):
+            assert await run.do("RemoveSchedule", schedule=schedule.id) == ""
+        for snapshot in run.cluster.list("ListSnapshots", vm=vm.id):
+            await run.do("DeleteSnapshot", vm=vm.name, snapshot=snapshot.name)
+        await run.do("DetachDisk", vm=vm.name, number=1)
+        await run.do("RemoveInterface", vm=vm.name, number=0)
+        await run.do("UnprepareVm", vm=vm.name)
+    for disk in run.cluster.list("ListDisks"):
+        await run.do("ForgetDisk", disk=disk.id)
+
+
+def delete_vm(name):
+    async def delete(run, work):
+        await run.do("DestroyVm", vm=name, force=True, purge=True)
+
+    return delete
+
+
+def lose(name, *, returns=False):
+    async def remove(run, work):
+        node = run.cluster.node(name)
+        await run.do("cut_power", node=name, seconds=0)
+        exported = join.detach(node)
+        await run.do("wait", seconds=20)
+        if (refusal := await run.do("RemoveMember", member=name, lost=True)) == "vm-has-copy":
+            assert await run.do("PromoteReplica", vm="web", force=True) == ""
+            refusal = await run.do("RemoveMember", member=name, lost=True)
+        assert refusal == ""
+        if returns:
+            await run.do("wait", seconds=30)
+            await rejoin(run, node, exported)
+
+    return remove
+
+
+async def take_over(run, work):
+    await run.do("cut_power", node="h1", seconds=20)
+    await run.do("PromoteReplica", vm="web", force=True)
+
+
+def recover_on(name):
+    async def recover(run, work):
+        """The witness is lost. The other node has missed nothing, and joins again with its guests running."""
+        cluster = run.cluster
+        (other,) = (node for node in cluster.nodes if node.name != name)
+        member, exported = cluster.node(name).id, join.detach(other)
+        fields = {"recovery": run.world.new_id(), "gone": (), "last_index": 1, "last_term": 1, "proof": "a fire"}
+        # The Raft process proposes it in the name of root, past the agent.
+        request = run.audit.new_request("RecordRecovery")
+        recovery = REGISTRY.commands["RecordRecovery"](member=member, **fields)
+        cluster.engine.run(recovery, node=member, actor=request.user, reason=request.reason)
+        cluster.witness = run.world.new_id()  # a new one gets the requests of users
+        addresses = {"address": "192.0.2.251:1995", "api": "192.0.2.251:1996"}
+        await cluster.report("DescribeMember", member=cluster.witness, name="witness2", witness=True, **addresses)
+        await run.do("wait", seconds=30)
+        # Only a creation waits for the other node, which has its image.
+        assert {each.kind for each in run.cluster.list("ListOperations", filter="state=running")} <= {"vm.create"}
+        await rejoin(run, other, exported)
+
+    return recover
+
+
+async def rejoin(run, node, exported):
+    """As docs/recovery.md says, the administrator removes the domains of VMs that the cluster has on another node."""
+    elsewhere, section = {vm.id for vm in run.cluster.vms() if vm.node != node.name}, node.host.state.section
+    for vm in elsewhere:
+        section("domains").pop(vm, None)
+    for path in [path for path, vm in section("seeds").items() if vm in elsewhere]:
+        await node.host.seeds.remove(path)
+    await join.join(run.world, node, run.cluster, exported)
+
+
+INTERRUPTIONS = {
+    "objects are removed": remove_objects,
+    "parts of VMs are removed": remove_parts_of_vms,
+    "its VM is deleted": delete_vm("web"),
+    "a new VM is deleted": delete_vm("db"),
+    "its node fails, and the other one takes over": take_over,
+    "its node is lost": lose("h1"),
+    "the other node is lost": lose("h2"),
+    "its node is lost and returns": lose("h1", returns=True),
+    "the other node is lost and returns": lose("h2", returns=True),
+    "its node recovers the cluster": recover_on("h1"),
+    "the other node recovers the cluster": recover_on("h2"),
+}
+
+
+def interrupt(work, interruption, after_s):
+    async def sequence(run):
+        await WORK[work].begin(run)
+        if after_s:
+            await run.do("wait", seconds=after_s)
+        await INTERRUPTIONS[interruption](run, WORK[work])
+
+    run_sequence(sequence)
+
+
+# Every run of the tests has these pairs, and `make soak` has all.
+_ALWAYS = {
+    ("creation", "objects are removed"),
+    ("creation", "its node recovers the cluster"),
+    ("creation", "its node is lost and returns"),
+    ("rebuild", "objects are removed"),
+    ("stop", "the other node recovers the cluster"),
+    ("deletion", "its node is lost and returns"),
+    ("clone", "its node is lost and returns"),
+    ("larger disk", "the other node recovers the cluster"),
+    ("migration that copies", "objects are removed"),
+    ("migration that copies", "its node recovers the cluster"),
+    ("migration that copies", "the other node recovers the cluster"),
+    ("migration that is complete", "its node recovers the cluster"),
+    ("migration that is complete", "its node is lost and returns"),
+    ("move between pools", "the other node recovers the cluster"),
+    ("ha prepare", "its node is lost"),
+    ("ha prepare", "the other node is lost"),
+    ("replicated migration", "the other node recovers the cluster"),
+    ("deletion of a replicated VM", "its node is lost"),
+    ("deletion of an image", "its node is lost and returns"),
+}
+
+
+@pytest.mark.parametrize(
+    ("work", "interruption"),
+    [pytest.param(*pair, marks=() if pair in _ALWAYS else pytest.mark.soak) for pair in product(WORK, INTERRUPTIONS)],
+)
+def test_work_that_has_just_begun(work, interruption):
+    interrupt(work, interruption, after_s=0)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("interruption", list(INTERRUPTIONS)[1:])
+@pytest.mark.parametrize("work", WORK)
+def test_work_that_is_under_way(work, interruption):
+    interrupt(work, interruption, after_s=0.7)

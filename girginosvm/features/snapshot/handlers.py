@@ -78,6 +78,8 @@ async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
 
 
 async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
+    if any(task.memory_paths.values()):  # a running guest has its disks open, also if their pool is not mounted
+        await work.node.host.volumes.observe(work.vm.disks[0].pool)
     for snapshot, memory_path in task.memory_paths.items():
         with _explaining_full_pool(work, phrase("deleting a snapshot needs a little free space too")):
             await work.node.host.snapshots.delete(_spec(work, snapshot, memory_path))

@@ -324,6 +324,7 @@ class ReportDisk(Command, frozen=True, kw_only=True):
             tx.execute("UPDATE disk_kept SET deleting = ? WHERE id = ?", (int(continues), self.disk))
         else:
             tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
+            operations.attribute_events_to_last(tx, self.disk, "disk.delete")
             tx.event("disk.deleted", "disk", self.disk, event_text("disk.deleted", path=row.path, name=row.vm_name))
         operations.finish(tx, self.disk, 1, code=self.problem_code, problem=self.problem)
         return {"disk": self.disk}

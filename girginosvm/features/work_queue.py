@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Final
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final, TypeVar
 
 from girginosvm.core.backoff import retry_delay_s
-from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem
+from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.logger import Logger
+from girginosvm.core.texts.phrases import phrase
 
 _BACKOFF_MIN_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 60.0
+# A round waits for the answer of a pool twice as long as the last one took, within these limits.
+MIN_PATIENCE_S = 5.0
+_MAX_PATIENCE_S: Final = 60.0
+T = TypeVar("T")
 
 
 class WorkQueue:
@@ -40,6 +46,10 @@ class WorkQueue:
         # Errors of subjects that failed repeatedly and that no row of the database shows: the cluster refused a report,
         # or there is a bug.
         self.unreported_errors: dict[str, str] = {}
+        # Errors of the items that the present round has passed over.
+        self.item_errors: dict[str, str] = {}
+        self._unanswered: set[str] = set()
+        self._patience_s: dict[str, float] = {}
 
     def active(self) -> frozenset[str]:
         """The subjects whose task is running or backing off."""
@@ -68,6 +78,50 @@ class WorkQueue:
         self.unreported_errors.pop(subject, None)
         if subject in self._tasks and not self._tasks[subject].cancelling():
             self._tasks[subject].cancel()  # once: a second call would interrupt its cleanup
+
+    @contextlib.contextmanager
+    def isolate(self, item: str) -> Iterator[None]:
+        """Let a round go on with the next item if the block for this one fails. It is tried again in a later round.
+
+        An error that says that the log takes no commands now concerns all items, and ends the round.
+        """
+        try:
+            yield
+        except (NoQuorum, OutcomeUnknown, Unavailable):
+            raise
+        except Exception as error:
+            self.item_errors[item] = f"{item}: {error.detail if isinstance(error, Problem) else repr(error)}"
+
+    async def ask_pool(self, path: str, question: Callable[[], Awaitable[T]]) -> T:
+        """Return the answer to a question about a pool, which never comes if its disk or its NFS server is dead.
+
+        Raises HostError ``pool-unreadable`` if it is late, and at once until it has come: a call that hangs keeps a
+        thread, so it is not repeated.
+        """
+        if path not in self._unanswered:
+            self._unanswered.add(path)
+            answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+            self._group.create_task(self._get_answer(path, question, answer))
+            with contextlib.suppress(TimeoutError):
+                return await asyncio.wait_for(answer, self._patience_s.get(path, MIN_PATIENCE_S))
+        raise HostError("pool-unreadable", phrase("{path} does not answer", path=path))
+
+    async def _get_answer(self, path: str, question: Callable[[], Awaitable[T]], answer: asyncio.Future[T]) -> None:
+        clock = asyncio.get_running_loop().time
+        asked_s = clock()
+        try:
+            with contextlib.suppress(asyncio.InvalidStateError):  # the round has gone on
+                try:
+                    result = await question()
+                except Exception as error:
+                    answer.set_exception(error)
+                else:
+                    answer.set_result(result)
+        finally:
+            self._unanswered.remove(path)
+        self._patience_s[path] = min(max(MIN_PATIENCE_S, 2 * (clock() - asked_s)), _MAX_PATIENCE_S)
+        if answer.cancelled():
+            self._trigger()
 
     async def _run(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
         try:

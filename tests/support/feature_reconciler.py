@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -127,8 +127,17 @@ class ReconcilerHarness:
 
 
 class _CollectingQueue(dict):
+    def __init__(self) -> None:
+        self.item_errors: dict[str, str] = {}
+
     def active(self) -> frozenset[str]:
         return frozenset()
+
+    def isolate(self, item: str) -> nullcontext[None]:
+        return nullcontext()
+
+    async def ask_pool(self, path: str, question: Callable[[], Any]) -> Any:
+        return await question()
 
     submit = keep_running = dict.__setitem__
 

@@ -94,6 +94,7 @@ class Controller:
                 await asyncio.sleep(ended_s + min(_PAUSE_FACTOR * (ended_s - started_s), _MAX_PAUSE_S) - clock())
 
     async def _reconcile_once(self, queue: WorkQueue) -> float:
+        queue.item_errors.clear()
         try:
             wait_s = await self.reconciler.reconcile(queue)
         except Problem as problem:
@@ -102,8 +103,11 @@ class Controller:
             if isinstance(error, OSError) and is_disk_full(error):
                 return self._back_off("disk-full", f"cannot write this node's files: {error.strerror}")
             return self._back_off("bug", repr(error))
+        wait_s = self.reconciler.resync_s if wait_s is None else min(wait_s, self.reconciler.resync_s)
+        if queue.item_errors:
+            return min(wait_s, self._back_off("item", "; ".join(list(queue.item_errors.values())[:_MAX_SHOWN_ERRORS])))
         self._failures, self.last_error = 0, ""
-        return min(wait_s, self.reconciler.resync_s) if wait_s is not None else self.reconciler.resync_s
+        return wait_s
 
     def _back_off(self, code: str, detail: str) -> float:
         """Record the error. Returns the seconds until the retry, which double with each failure."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 from typing import Final
 
@@ -49,6 +50,10 @@ class _Desired(msgspec.Struct, frozen=True):
     now_ms: int
 
 
+def _halves(vms: list[str]) -> list[list[str]]:
+    return [vms[: len(vms) // 2], vms[len(vms) // 2 :]] if len(vms) > 1 else []
+
+
 class FirewallReconciler:
     """Writes the filters of all interfaces. All changes of a round are one transaction in the kernel."""
 
@@ -60,6 +65,7 @@ class FirewallReconciler:
         self._context = context
         self._adopts_until_ms: dict[str, int] = {}
         self._is_written = False
+        self._refused: set[InterfaceFilter] = set()
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next rules expire."""
@@ -85,7 +91,7 @@ class FirewallReconciler:
         return min((ms / 1000 for ms in left_ms if ms > 0), default=None)
 
     async def _apply(self, desired: _Desired) -> dict[str, str]:
-        """If the host refuses the firewalls, their VMs keep the rules they had, or get no frames through. Returns the
+        """If the host refuses firewalls, their VMs keep the rules they had, or get no frames through. Returns the
         problem of each such VM."""
         driver, problems = self._context.host.filter, {}
         active = await driver.observe()
@@ -95,18 +101,44 @@ class FirewallReconciler:
             await driver.apply(tuple(desired.filters))
         except HostError as error:
             before = {spec.tap: spec for spec in active}
-            refused = {spec for spec in desired.filters if spec.firewall is not None and before.get(spec.tap) != spec}
-            if not refused:
+            changed = {vm for spec, vm in desired.filters.items() if spec.firewall and before.get(spec.tap) != spec}
+            if not changed:
                 raise
-            problems = {desired.filters[spec]: error.detail[:500] for spec in refused}
-            await driver.apply(
-                tuple(filter(None, (before.get(spec.tap) if spec in refused else spec for spec in desired.filters)))
-            )
+            problems = await self._apply_accepted(desired, before, dict.fromkeys(sorted(changed), error.detail[:500]))
+        self._refused = {spec for spec, vm in desired.filters.items() if vm in problems}
         self._is_written = True
         self._context.log.info("firewall.applied", interfaces=len(desired.filters), refused=len(problems))
         for feature in ("vm", "network"):  # both wait for filters
             self._context.trigger(feature)
         return problems
+
+    async def _apply_accepted(
+        self, desired: _Desired, before: dict[str, InterfaceFilter], suspects: dict[str, str]
+    ) -> dict[str, str]:
+        """Apply those new firewalls of ``suspects`` that the host accepts, and return the problems of the others.
+
+        The host does not say which it has refused, so they are tried in halves, unless that was done before.
+        """
+
+        async def apply_without(vms: Collection[str]) -> None:
+            specs = (
+                before.get(spec.tap) if vm in vms and spec.firewall else spec for spec, vm in desired.filters.items()
+            )
+            await self._context.host.filter.apply(tuple(filter(None, specs)))
+
+        await apply_without(suspects)
+        is_known = self._refused == {spec for spec, vm in desired.filters.items() if vm in suspects}
+        groups = [] if is_known else _halves(list(suspects))
+        while groups:
+            group = groups.pop()
+            try:
+                await apply_without(suspects.keys() - group)
+            except HostError as error:
+                suspects |= dict.fromkeys(group, error.detail[:500])
+                groups += _halves(group)
+            else:
+                suspects = {vm: problem for vm, problem in suspects.items() if vm not in group}
+        return suspects
 
     async def _report(self, reports: tuple[FirewallReport, ...]) -> None:
         await self._context.propose(ReportFirewalls(node=self._context.node, firewalls=reports))

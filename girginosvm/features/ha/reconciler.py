@@ -49,7 +49,7 @@ class FailoverReconciler:
         try:
             if reported != self._settings:
                 await self._context.propose(ReportHaSettings(node=self._context.node, policy=self._settings))
-            return await self._decide_all(rows, policy) if rows else None
+            return await self._decide_all(rows, policy, queue) if rows else None
         except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause would delay the failover
             return _RETRY_S
 
@@ -59,7 +59,7 @@ class FailoverReconciler:
         node = self._context.node
         return vms_of_unreachable_nodes(reader, node), load_policy(reader), load_node_policy(reader, node)
 
-    async def _decide_all(self, rows: list[WatchedVm], policy: Policy) -> float:
+    async def _decide_all(self, rows: list[WatchedVm], policy: Policy, queue: WorkQueue) -> float:
         host = self._context.host
         replicas = {replica.vm: replica for replica in await host.replicas.observe()}
         leases, now_ms = await host.leases.observe(), self._context.clock.monotonic_ms()
@@ -74,12 +74,13 @@ class FailoverReconciler:
                 connected=replica is not None and replica.is_connected,
                 lease_left_ms=lease.granted_left_ms(now_ms, policy.stale_after_s * 1000),
             )
-            decision, is_known = await self._context.read(partial(self._predict, command, policy))
-            if decision.action == "wait":
-                waiting_priority = max(waiting_priority, row.priority)
-                next_s = min(next_s, command.lease_left_ms / 1000 if command.lease_left_ms > 0 else _RETRY_S)
-            if not is_known and not (decision.action == "failover" and row.priority < waiting_priority):
-                await self._context.propose(command)
+            with queue.isolate(f"VM {row.name}"):
+                decision, is_known = await self._context.read(partial(self._predict, command, policy))
+                if decision.action == "wait":
+                    waiting_priority = max(waiting_priority, row.priority)
+                    next_s = min(next_s, command.lease_left_ms / 1000 if command.lease_left_ms > 0 else _RETRY_S)
+                if not is_known and not (decision.action == "failover" and row.priority < waiting_priority):
+                    await self._context.propose(command)
         return next_s
 
     def _predict(self, command: DecideFailover, policy: Policy, reader: Reader) -> tuple[Decision, bool]:

@@ -49,6 +49,7 @@ class ImageReconciler:
     def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._pulls = asyncio.Semaphore(_MAX_PULLS)
+        self._copies = asyncio.Semaphore(_MAX_PULLS)  # VMs wait for these, so slow mirrors must not delay them
         self._pulling: set[str] = set()
         self._waiting: dict[str, list[str]] = {}  # ids of VMs on this node, by the image that they wait for
 
@@ -104,7 +105,7 @@ class ImageReconciler:
     async def _fetch(self, image: _WantedImage) -> None:
         self._pulling.add(image.id)
         try:
-            async with self._pulls:
+            async with self._pulls if image.state == "pulling" else self._copies:
                 await (self._pull(image) if image.state == "pulling" else self._copy(image))
         finally:
             self._pulling.discard(image.id)

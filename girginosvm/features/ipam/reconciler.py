@@ -62,7 +62,8 @@ class AnnouncementReconciler:
         now_ms, running = self._context.clock.monotonic_ms(), {nic.mac for nic in nics}
         for request, addresses in requests.items():
             if request.requested > self._forgotten:
-                await self._context.host.neighbours.forget(addresses)
+                with queue.isolate(f"VM {request.vm}"):  # the entries expire by themselves
+                    await self._context.host.neighbours.forget(addresses)
                 self._forgotten = request.requested
             if request.node == self._context.node and request.done < request.requested and request.vm not in active:
                 queue.submit(
@@ -74,7 +75,8 @@ class AnnouncementReconciler:
             due = [nic for nic in nics if nic.mac in self._repeats]
             self._repeats = {mac: left - 1 for mac, left in self._repeats.items() if left > 1}
             self._next_repeat_ms = now_ms + _REPEAT_MS
-            await self._announce(due)
+            with queue.isolate("announcements"):
+                await self._announce(due)
         await self._advertise(nics, queue, now_ms)
         return _REPEAT_MS / 1000 if self._repeats else None
 

@@ -54,8 +54,8 @@ class NetworkReconciler:
         networks = tuple(network for network in desired.routing.networks if network.bridge not in problems)
         problems |= await self._context.host.routing.apply(msgspec.structs.replace(desired.routing, networks=networks))
         are_taps_right = await self._repair_taps(desired.taps)
-        await self._report_problems(desired, problems)
-        self._reached = desired if are_taps_right and not problems else None
+        await self._report_problems(desired, problems, queue)
+        self._reached = desired if are_taps_right and not (problems or queue.item_errors) else None
         self._next_check_ms = now_ms + int(self.resync_s * 1000)
         return None
 
@@ -131,14 +131,17 @@ class NetworkReconciler:
             for name in self._host_bridges.keys() - present
         }
 
-    async def _report_problems(self, desired: DesiredNetworks, problems: dict[str, str]) -> None:
+    async def _report_problems(self, desired: DesiredNetworks, problems: dict[str, str], queue: WorkQueue) -> None:
         """Report the problems that have changed."""
         if desired.reported_problems is None:
             return
         for bridge, network in desired.networks.items():
             problem = problems.get(bridge, "")[:500]
             if problem != desired.reported_problems.get(network, ""):
-                await self._context.propose(ReportNetwork(network=network, node=self._context.node, problem=problem))
+                with queue.isolate(f"bridge {bridge}"):
+                    await self._context.propose(
+                        ReportNetwork(network=network, node=self._context.node, problem=problem)
+                    )
 
     async def _protect_management(self) -> bool:
         """Keep guests from reaching the management ports of all nodes. libvirt names the interfaces of adopted VMs at

@@ -203,6 +203,15 @@ def finish(
     )
 
 
+def finish_kind(tx: Tx, subject_id: str, generation: int, kind: str) -> None:
+    """End the running operations of one kind up to ``generation`` as done. The others of the object go on."""
+    tx.execute(
+        "UPDATE operation SET state = 'done', step = 'done', finished_at_ms = ? "
+        "WHERE subject_id = ? AND state = 'running' AND generation <= ? AND kind = ?",
+        (tx.log_time_ms, subject_id, generation, kind),
+    )
+
+
 @since(level=3)
 def _store_problem_message(tx: Tx, message: Message, condition: str, params: tuple[str | int, ...]) -> None:
     """Store code and values of a problem with the running operations that are about to fail with it."""

@@ -34,9 +34,9 @@ def find_pinning(db: Reader | Tx, vm: str, node: str) -> Pinning | None:
     return decode_pinning(row) if row else None
 
 
-def tunings_on(reader: Reader, node: str) -> dict[str, Tuning]:
-    """Return the pinning and the I/O options of each VM with dedicated cores on a node, by VM ID."""
-    rows = reader.all("SELECT vm, pinning FROM vm_pinning WHERE node = ? ORDER BY vm", (node,))
+def tunings_on(reader: Reader, node: str, vm: str = "") -> dict[str, Tuning]:
+    """Return the pinning and the I/O options of each VM with dedicated cores on a node, or of ``vm``, by VM ID."""
+    rows = reader.all("SELECT vm, pinning FROM vm_pinning WHERE node = ? AND ? IN ('', vm) ORDER BY vm", (node, vm))
     found = reader.one("SELECT capabilities FROM node_capability WHERE node = ?", (node,)) if rows else None
     options = decode_capabilities(found["capabilities"] if found else None).io
     return {row["vm"]: Tuning(decode_pinning(row), options) for row in rows}

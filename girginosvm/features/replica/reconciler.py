@@ -86,25 +86,29 @@ class ReplicaReconciler:
         leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
         is_changing = False
         for desired in rows.desired:
-            vm = desired.spec.vm
-            replica, state = observed.get(vm), self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm)))
-            if replica is not None and replica.has_failed:
-                if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
-                    queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
-            elif vm not in active:
-                state.failure = None
-            steps = plans.plan(desired, replica, leases.get(vm, ObservedLease()), state, now_ms)
-            if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
-                queue.cancel(vm)  # a guest may be waiting for the new steps
-            elif vm not in active:
-                state.planned = steps
-                if steps:
-                    queue.submit(vm, partial(self._run, desired, steps))
-                else:
-                    self._problems.pop(vm, None)
-            self._report_if_changed(desired, replica, rows.reports.get(vm), queue)
-            is_changing |= replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
-            is_changing |= now_ms < state.next_reconnect_ms
+            with queue.isolate(f"VM {desired.name}"):
+                vm = desired.spec.vm
+                replica, state = (
+                    observed.get(vm),
+                    self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm))),
+                )
+                if replica is not None and replica.has_failed:
+                    if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
+                        queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
+                elif vm not in active:
+                    state.failure = None
+                steps = plans.plan(desired, replica, leases.get(vm, ObservedLease()), state, now_ms)
+                if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
+                    queue.cancel(vm)  # a guest may be waiting for the new steps
+                elif vm not in active:
+                    state.planned = steps
+                    if steps:
+                        queue.submit(vm, partial(self._run, desired, steps))
+                    else:
+                        self._problems.pop(vm, None)
+                self._report_if_changed(desired, replica, rows.reports.get(vm), queue)
+                is_changing |= replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
+                is_changing |= now_ms < state.next_reconnect_ms
         return _CHECK_INTERVAL_S if is_changing else None
 
     async def _check_pools(self, desired: DesiredReplica, state: LocalState) -> None:

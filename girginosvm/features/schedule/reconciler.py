@@ -36,7 +36,8 @@ class ScheduleReconciler:
         waits_ms = []
         for run in runs:
             if max(run[1], self._asked_ms.get(run, 0) + _RETRY_MS) <= now_ms:
-                await self._context.propose(RunSchedule(schedule=run[0], node=self._context.node))
+                with queue.isolate(f"schedule {run[0]}"):
+                    await self._context.propose(RunSchedule(schedule=run[0], node=self._context.node))
                 self._asked_ms[run] = now_ms
             waits_ms.append(max(run[1], self._asked_ms.get(run, 0) + _RETRY_MS) - now_ms)
         return min(waits_ms) / 1000 if waits_ms else None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from functools import partial
 from typing import Final
@@ -37,6 +38,14 @@ def _is_outdated(reader: Reader, domain: ObservedDomain) -> bool:
     return bool(reader.one("SELECT 1 FROM vm WHERE id = ? AND generation > ?", (domain.id, domain.generation)))
 
 
+async def _resolve(queue: WorkQueue, path: str) -> str:
+    """Return a path without symbolic links, or as it is if its file system does not answer."""
+    try:
+        return await queue.ask_pool(os.path.dirname(path), partial(asyncio.to_thread, os.path.realpath, path))
+    except HostError:
+        return path
+
+
 class StorageReconciler:
     """Creates the pools' directories, removes what a crash has left in them, and reports their space."""
 
@@ -52,11 +61,12 @@ class StorageReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round: first every pool, then the disks to delete."""
+        active = queue.active()  # first: the rows of these disks may be older than the end of their deletion
         pools, bookings = await self._context.read(
             lambda reader: (load_pools(reader, self._context), load_bookings(reader, self._context))
         )
         paths: set[str] = set()
-        codes: set[str] = set()
+        codes: dict[str, str] = {}
         for pool, history in pools:
             is_first = pool.path not in paths  # pools that share a directory count its volumes once
             paths.add(pool.path)
@@ -64,26 +74,31 @@ class StorageReconciler:
             is_added = is_first and self._last_pools is not None and pool.id not in self._last_pools
             is_accepted = pool.acceptance is not None or (is_added and not history.disks)
             report = await self._observe(
-                pool, replace(history, is_accepted=is_accepted), bookings if is_first else None
+                pool, replace(history, is_accepted=is_accepted), bookings if is_first else None, queue
             )
-            await self._report(pool, report, is_exact=bookings != self._last_bookings)
-            codes.add(report.problem_code)
+            with queue.isolate(f"pool {pool.path}"):
+                await self._report(pool, report, is_exact=bookings != self._last_bookings)
+            codes[pool.id] = report.problem_code
         self._last_pools, self._last_bookings = {pool.id for pool, _ in pools}, bookings
-        if not await self._delete_disks():
+        if not await self._delete_disks(queue, active, codes):
             return _RETRY_S
-        return _AWAY_RETRY_S if "pool-unavailable" in codes else None
+        return _AWAY_RETRY_S if "pool-unavailable" in codes.values() else None
 
-    async def _delete_disks(self) -> bool:
-        """Delete the disks that users have asked to delete, and return whether none has to be tried again.
+    async def _delete_disks(self, queue: WorkQueue, active: frozenset[str], codes: dict[str, str]) -> bool:
+        """Start the deletions that users have asked for, and return whether none has to be tried again.
 
         A disk that an unmanaged VM uses by now, for example after `virt-install --import`, is not deleted. A disk that
         was taken from a managed VM waits until the domain of that VM is defined without it. One whose pool
-        is not mounted waits for the pool.
+        is not mounted waits for the pool. ``codes`` has the problem of each pool.
         """
 
         def disks_to_delete(reader: Reader) -> list[RetainedDisk]:
             sql = "SELECT * FROM disk_kept WHERE node = ? ORDER BY id"  # level 1 has no column `deleting`
-            return [disk for disk in reader.load(RetainedDisk, sql, (self._context.node,)) if disk.deleting]
+            return [
+                disk
+                for disk in reader.load(RetainedDisk, sql, (self._context.node,))
+                if disk.deleting and disk.id not in active
+            ]
 
         rows: list[RetainedDisk] = await self._context.read(disks_to_delete)
         if not rows:
@@ -94,47 +109,49 @@ class StorageReconciler:
                 "libvirt-timeout",
                 phrase("no disk is deleted while libvirt does not describe {unknown}", unknown=unknown[0]),
             )
-        users = {os.path.realpath(disk.path): domain for domain in domains for disk in domain.disks if disk.path}
+        users = {await _resolve(queue, disk.path): domain for domain in domains for disk in domain.disks if disk.path}
         is_done = True
         for row in rows:
-            path, problem = self._context.host_path(row.path), None
-            user = users.get(os.path.realpath(path))
-            is_outdated = user is not None and await self._context.read(partial(_is_outdated, domain=user))
-            if is_outdated:
+            user = users.get(await _resolve(queue, self._context.host_path(row.path)))
+            if user is not None and await self._context.read(partial(_is_outdated, domain=user)):
                 is_done = False
-                continue
-            if user:
-                problem = HostError(
-                    "disk-taken",
-                    phrase("cannot delete {path}: the unmanaged VM {user} uses it", path=path, user=user.name),
-                )
-            else:
-                try:
-                    await self._context.host.volumes.remove(path)
-                except HostError as error:
-                    problem = error
-            if (
-                problem
-                and problem.code in POOL_AWAY_CODES
-                and not await self._context.read(partial(_is_awaited, disk=row.id))
+            elif codes.get(row.pool) not in POOL_AWAY_CODES or await self._context.read(
+                partial(_is_awaited, disk=row.id)
             ):
-                continue
-            await self._context.propose(
-                ReportDisk(
-                    disk=row.id,
-                    node=self._context.node,
-                    problem_code=problem.code if problem else "",
-                    problem=problem.detail[:1000] if problem else "",
-                )
-            )
+                queue.submit(row.id, partial(self._delete_disk, row, user))
         return is_done
 
-    async def _observe(self, pool: LocalPool, history: PoolHistory, bookings: Bookings | None) -> ReportPool:
+    async def _delete_disk(self, row: RetainedDisk, user: ObservedDomain | None) -> None:
+        path, problem = self._context.host_path(row.path), None
+        if user:
+            problem = HostError(
+                "disk-taken",
+                phrase("cannot delete {path}: the unmanaged VM {user} uses it", path=path, user=user.name),
+            )
+        else:
+            try:
+                await self._context.host.volumes.remove(path)
+            except HostError as error:
+                if error.code in POOL_AWAY_CODES and not await self._context.read(partial(_is_awaited, disk=row.id)):
+                    raise
+                problem = error
+        await self._context.propose(
+            ReportDisk(
+                disk=row.id,
+                node=self._context.node,
+                problem_code=problem.code if problem else "",
+                problem=problem.detail[:1000] if problem else "",
+            )
+        )
+
+    async def _observe(
+        self, pool: LocalPool, history: PoolHistory, bookings: Bookings | None, queue: WorkQueue
+    ) -> ReportPool:
         """Create or recognize one pool, and return the report on it. Without ``bookings`` no volumes are counted."""
         volumes = self._context.host.volumes
         path = self._context.host_path(pool.path)
-        allocated, code = 0, ""
-        try:
+
+        async def measure() -> tuple[int, PoolFacts]:
             await volumes.ensure_pool(path, history)
             if path not in self._cleaned:
                 for leftover in await volumes.remove_leftovers(path):
@@ -142,7 +159,11 @@ class StorageReconciler:
                 self._cleaned.add(path)
             # Volumes are measured first, so that what a guest writes in between does not count as free.
             allocated = bookings.occupied_bytes(await volumes.observe(path)) if bookings else 0
-            facts = await volumes.facts(path)
+            return allocated, await volumes.facts(path)
+
+        allocated, code = 0, ""
+        try:
+            allocated, facts = await queue.ask_pool(path, measure)
         except HostError as error:
             facts, code = PoolFacts(path, 0, 0, error.detail), error.code
             self._cleaned.discard(path)  # a copy that was cut off may have left a file

@@ -66,6 +66,9 @@ class ReportVm(
     processor: Annotated[GuestProcessor | None, field("Processor and machine type, if they changed.", since=3)] = None
     step_message: Annotated[Message | None, field("Code and values of the step.", since=3)] = None
     problem_message: Annotated[Message | None, field("Code and values of the problem.", since=3)] = None
+    stopped_generation: Annotated[
+        int, field("Generation whose request to stop is done, although the VM is not complete.", ge=0, since=3)
+    ] = 0
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -110,6 +113,8 @@ class ReportVm(
                 self.vm,
                 event_text("vm.problem", name=row.name, why=as_value(self.problem, self.problem_message)),
             )
+        if self.stopped_generation:
+            operations.finish_kind(tx, self.vm, self.stopped_generation, "vm.stop")
         if self.observed_generation >= row.generation:
             operations.finish(tx, self.vm, self.observed_generation)
         elif self.failed_generation >= row.generation:

@@ -21,6 +21,7 @@ _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9ok
 _EITHER = (False, True)
 # The work goes on after `operation fail`. For these, the lists still show whether it has ended.
 _SHORT_OPERATIONS = ("vm.create", "vm.start", "vm.stop", "vm.reboot", "firewall.set")
+_LONG_OPERATIONS = ("vm.clone", "vm.copy", "vm.disk-add", "vm.rebuild", "vm.snapshot", "vm.set", "vm.migrate")
 _RULES = [{"protocol": "tcp", "ports": "22"}]
 
 
@@ -276,6 +277,7 @@ COMMANDS = {
     "ResumeFailover": (1, _of_vm(is_replicated)),
     "EndHold": (1, _of_vm(is_replicated)),
     "SetPriority": (1, _of_vm(is_replicated, priority=(0, 10))),
+    "CancelOperation": (20, lambda c: {"operation": _running_operation(c, *_LONG_OPERATIONS).id}),
     "FailOperation": (4, lambda c: {"operation": _running_operation(c, *_SHORT_OPERATIONS).id}),
     "StartVms": (1, _of_vms()),
     "StopVms": (0.5, _of_vms(force=_EITHER)),

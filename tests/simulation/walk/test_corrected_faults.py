@@ -28,6 +28,16 @@ def test_rebuild_leaves_no_volume_whichever_call_fails(call):
     run_sequence(sequence)
 
 
+@pytest.mark.parametrize("call", range(1, 7))
+def test_clone_leaves_no_snapshot_whichever_call_fails(call):
+    async def sequence(run):
+        await run.do("fail_driver", node="h1", call=call)
+        assert await run.do("CloneVm", vm="web", name="copy") == ""
+        await run.do("wait", seconds=6)
+
+    run_sequence(sequence)
+
+
 def test_deletion_that_succeeds_at_the_second_attempt_names_its_user():
     async def sequence(run):
         await run.do("fail_driver", node="h1", call=2)

@@ -1,4 +1,5 @@
 // The details of a selected VM: heading, actions and tabs.
+import { cancelButton, isCancellable } from "../../components/cancel_operation.js";
 import { detailHeading } from "../../components/detail_panel.js";
 import { h, icon } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
@@ -101,6 +102,7 @@ export function vmDetail(id, visit) {
       failoverFingerprint(vm),
       power.migrationOf(vm)?.id,
       power.migrationOf(vm)?.step,
+      longWorkOf(vm)?.id,
     ]);
     if (element.dataset.fingerprint === fingerprint) return;
     element.dataset.fingerprint = fingerprint;
@@ -118,6 +120,7 @@ export function vmDetail(id, visit) {
       vm.adopted,
       isOnlyNode(),
       power.migrationOf(vm)?.id,
+      longWorkOf(vm)?.id,
     ]);
     if (head.dataset.fingerprint !== headingFingerprint) head.replaceChildren(...heading(vm, visit));
     head.dataset.fingerprint = headingFingerprint;
@@ -234,6 +237,12 @@ function actionButton(text, tooltip, run, { primary = "", permission = "vm.power
   );
 }
 
+// The subject of a task is "VMID/task-INDEX".
+const longWorkOf = (vm) =>
+  [...rowsOf("operations").values()].find(
+    (operation) => isCancellable(operation) && operation.subject_id.split("/")[0] === vm.id,
+  );
+
 function actionButtons(vm, visit) {
   if (vm.ours === false)
     return [
@@ -278,7 +287,9 @@ function actionButtons(vm, visit) {
             }),
           ];
   const items = menuItems(vm, isOn, visit);
+  const longWork = longWorkOf(vm);
   return [
+    ...(longWork ? [cancelButton(longWork)] : []),
     ...buttons,
     actionButton(t("vm-set"), t("vm-set.title", { name: vm.name }), () => changeSettings(vm), {
       permission: "vm.change",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from functools import partial
 
 import msgspec
 
@@ -12,6 +13,7 @@ from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_space import is_full
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.drivers import Host
 
 
@@ -32,7 +34,7 @@ def pools_in_use(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
     return {pools.get(disk.path) or os.path.dirname(disk.path) for disk in domain.disks if not disk.read_only}
 
 
-async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
+async def observe_host(host: Host, vms: tuple[DesiredVm, ...], queue: WorkQueue) -> HostState:
     """Observe the host once for all of these VMs."""
     domains = {domain.id: domain for domain in await host.domains.observe()}
     volumes: set[str] = set()
@@ -49,7 +51,8 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
     unreadable: set[str] = set()
     for directory in sorted({os.path.dirname(path) for path in files}):
         try:
-            volumes |= {volume.path for volume in await host.volumes.observe(directory)}
+            found = await queue.ask_pool(directory, partial(host.volumes.observe, directory))
+            volumes |= {volume.path for volume in found}
         except HostError:  # the step that needs a volume there reports the reason
             unreadable.add(directory)
     bridges: frozenset[str] = frozenset()
@@ -57,15 +60,21 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...]) -> HostState:
     with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
         bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
         filtered_taps = current_taps(vms, await host.filter.observe())
-    full_pools = await _full_pools(host, vms, domains)
+    full_pools = await _full_pools(host, vms, domains, queue)
     return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools, frozenset(unreadable))
 
 
-async def _full_pools(host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain]) -> frozenset[str]:
+async def _full_pools(
+    host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain], queue: WorkQueue
+) -> frozenset[str]:
     """Return the pools that are still full, among those of the guests that a disk error has paused."""
     paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == "ioerror"]
-    pools = sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused)))
-    return frozenset([pool for pool in pools if is_full(await host.volumes.facts(pool))])
+    full = set()
+    for pool in sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused))):
+        with contextlib.suppress(HostError):  # its guests are resumed from time to time, as after any error of a disk
+            if is_full(await queue.ask_pool(pool, partial(host.volumes.facts, pool))):
+                full.add(pool)
+    return frozenset(full)
 
 
 def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:

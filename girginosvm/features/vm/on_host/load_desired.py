@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 from collections import defaultdict
 from functools import lru_cache
@@ -10,6 +11,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall import service as firewalls
@@ -28,7 +30,10 @@ from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
 
 _D = TypeVar("_D", bound=Disk)
+# A row names an object that is missing, or has a value that cannot be decoded.
+_ROW_ERRORS: Final = (NotFound, LookupError, ValueError, msgspec.MsgspecError)
 _ON_THIS_NODE: Final = "vm.node = ?"
+_ONE_VM: Final = "vm.id = ?"
 _ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
 _LATER_STOP: Final = """SELECT 1 FROM operation
   WHERE subject_id = ? AND kind = 'vm.stop' AND (state = 'running' OR created_index > ?) LIMIT 1"""
@@ -62,6 +67,19 @@ def desired_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
     return _load(reader, context, _ON_THIS_NODE)
 
 
+def readable_vms(reader: Reader, context: NodeContext) -> tuple[tuple[DesiredVm, ...], dict[str, str]]:
+    """Return the ``desired_vms`` whose rows can be read, and by ID what is wrong with each of the others."""
+    with contextlib.suppress(*_ROW_ERRORS):
+        return desired_vms(reader, context), {}
+    vms, broken = [], {}
+    for vm, name in reader.mapping("SELECT id, name FROM vm WHERE node = ? ORDER BY id", (context.node,)).items():
+        try:
+            vms.append(desired_vm(reader, context, vm))
+        except _ROW_ERRORS as error:
+            broken[vm] = f"VM {name}: {error}"
+    return tuple(vms), broken
+
+
 def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
     """Return the VMs that move to the context's node, in order of ID.
 
@@ -72,7 +90,7 @@ def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
 
 def desired_vm(reader: Reader, context: NodeContext, vm: str) -> DesiredVm:
     """One VM of the context's node."""
-    return _load(reader, context, "vm.id = ?", vm)[0]
+    return _load(reader, context, _ONE_VM, vm)[0]
 
 
 def _load(reader: Reader, context: NodeContext, condition: str, value: str = "") -> tuple[DesiredVm, ...]:
@@ -150,7 +168,7 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
             extras[row["vm"]]["iso_waiting_for"] = message("step.image-mirror", image=name)
     for vm, rows in _group_by_vm([row for row in rows_of("snapshot") if row["memory_path"]]).items():
         extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
-    for vm, tuning in tunings_on(reader, context.node).items():
+    for vm, tuning in tunings_on(reader, context.node, value if condition == _ONE_VM else "").items():
         extras[vm]["tuning"] = tuning
     for row in rows_of("vm_processor"):
         extras[row["vm"]]["processor"] = processors.to_settings(row)

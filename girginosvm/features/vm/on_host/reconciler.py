@@ -18,6 +18,7 @@ import msgspec
 from girginosvm.core.errors import HostError, Problem, Unavailable
 from girginosvm.core.host.host_types import Firmware, ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
+from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.uefi.transfer import report_last_variables
@@ -25,7 +26,7 @@ from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import task_plan
 from girginosvm.features.vm.on_host.host_state import HostState, observe_host, pools_in_use
-from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vms, moving_vms
+from girginosvm.features.vm.on_host.load_desired import desired_generation, moving_vms, readable_vms
 from girginosvm.features.vm.on_host.report_diff import build_report, has_changed
 from girginosvm.features.vm.on_host.serial_log import remove_orphaned_logs, rotate
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
@@ -110,17 +111,17 @@ class VmReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
         active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
-        vms: tuple[DesiredVm, ...]
-        vms, log_time_ms, (leaving, others) = await self._context.read(
+        (vms, broken), log_time_ms, (leaving, others) = await self._context.read(
             lambda reader: (
-                desired_vms(reader, self._context),
+                readable_vms(reader, self._context),
                 reader.log_time_ms,
                 moving_vms(reader, self._context.node),
             )
         )
         self._context.log_clock.record_timestamp(log_time_ms)
-        host = await self._observe(vms)
-        self._report_unmanaged(others | {vm.id for vm in vms}, host, queue)
+        queue.item_errors.update(broken)
+        host = await self._observe(vms, queue)
+        self._report_unmanaged({*others, *broken, *(vm.id for vm in vms)}, host, queue)
         if self._context.clock.monotonic_ms() >= self._next_log_rotation_ms:
             await asyncio.to_thread(self._rotate_serial_logs, vms, host)
             self._next_log_rotation_ms = self._context.clock.monotonic_ms() + _LOG_ROTATION_MS
@@ -151,17 +152,17 @@ class VmReconciler:
                 return self._watch_during_task(vm, host, queue, active)
             if _task_subject(vm) in active:  # its end starts the next round
                 return self._end_pause(_task_subject(vm), queue)
-            return self._cancel_outdated_steps(vm, queue) if is_active else self._start_steps(vm, host, queue)
+            return self._cancel_outdated_steps(vm, domain, queue) if is_active else self._start_steps(vm, host, queue)
         except Exception as error:
             self._context.log.error("vm.bug", vm=vm.name, detail=repr(error))
             return None
 
-    async def _observe(self, vms: tuple[DesiredVm, ...]) -> HostState:
+    async def _observe(self, vms: tuple[DesiredVm, ...], queue: WorkQueue) -> HostState:
         host = self._context.host
         if not self._acceleration_known:
             self._step_executor.acceleration = (await host.facts.observe()).acceleration
             self._acceleration_known = True
-        return await observe_host(host, vms)
+        return await observe_host(host, vms, queue)
 
     def _report_unmanaged(self, known: set[str] | frozenset[str], host: HostState, queue: WorkQueue) -> None:
         """Report the domains that the cluster does not have on this node, with girginosvm's metadata or without. They
@@ -233,14 +234,14 @@ class VmReconciler:
                 queue.submit(subject, partial(self._run_steps, vm, observed.domain, (power_off, plans.Done())))
             return _MAX_WAIT_S
         if not active.isdisjoint((vm.id, subject)):
-            return self._cancel_outdated_steps(vm, queue)
+            return self._cancel_outdated_steps(vm, observed.domain, queue)
         if released := self._task_executor.released_vm(vm):
             return self._start_steps(released, host, queue) or _MAX_WAIT_S
         if report := task_plan.report(vm, observed, self._context.node):
             self._report_if_changed(vm, queue, report)
         return _MAX_WAIT_S
 
-    def _cancel_outdated_steps(self, vm: DesiredVm, queue: WorkQueue) -> float:
+    def _cancel_outdated_steps(self, vm: DesiredVm, domain: ObservedDomain | None, queue: WorkQueue) -> float:
         """Cancel the steps of a VM if they are no longer needed. Returns the seconds until the next check."""
         stop_in_s = None
         if vm.power == "off" and vm.stop_deadline_ms:
@@ -252,6 +253,9 @@ class VmReconciler:
             is_outdated = state.planned_generation != vm.generation
         elif isinstance(state.cancellable_step, plans.EnsureVolume):
             is_outdated = bool(vm.deletion)  # a stopped VM still needs its disk
+            if vm.generation > 1 and not is_outdated:  # a later request waits, or is done as it is one to stop
+                report = build_report(vm, domain, node=self._context.node, step=message("step.creating-disk"))
+                self._report_if_changed(vm, queue, report)
         else:
             # The deadline of an immediate power-off has passed from the start.
             is_outdated = state.cancellable_step is not None and deadline_passed

@@ -53,6 +53,7 @@ def build_report(
         problem_code=problem.code if problem else "",
         problem_message=problem.reported_message if problem else None,
         failed_generation=vm.generation if problem and not is_transient else 0,
+        stopped_generation=vm.generation if step and domain is None and vm.power == "off" else 0,
         disks_never_created=disks_never_created,
         lacks=guest_lacks(vm, domain) if vm.is_changeable else "",
         processor=None if processor == vm.reported_processor else processor,

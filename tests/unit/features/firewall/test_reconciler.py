@@ -76,6 +76,22 @@ async def test_refused_rules_leave_the_old_ones_and_keep_only_their_vm_from_star
     assert taps == {node.row("SELECT tap FROM vm_nic WHERE vm = ?", other)["tap"]}
 
 
+async def test_refused_rules_of_one_vm_do_not_keep_the_new_rules_of_others_from_the_host(node):
+    async def apply(filters, original=node.host.filter.apply):
+        if any(spec.revision > 1 for spec in filters):
+            raise HostError("program-failed", "out of memory")
+        await original(filters)
+
+    await first_rule(node)
+    node.host.filter.apply = apply
+    node.run(SetPreset(vm=node.vm, name="web"))
+    for name in ("one", "two", "three"):
+        create_vm(node.engine, name, firewall="ssh-only")
+    assert (await first_rule(node)).ports == ((22, 22),)
+    assert len(await node.host.filter.observe()) == 4
+    assert node.engine.rows("SELECT vm FROM firewall_found WHERE problem <> '' ORDER BY vm") == [{"vm": node.vm}]
+
+
 async def test_group_as_source_has_its_members_except_those_in_other_private_networks(node):
     node.run(SetGroup(name="app"))
     node.run(SetFirewall(vm=node.vm, rules=(FirewallRule(source="group:app"),)))

@@ -17,8 +17,10 @@ from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.features.image import service
 from girginosvm.features.image.commands import RecordImage, RemoveImage, UploadImage
 from girginosvm.features.image.reconciler import ImageReconciler
+from girginosvm.features.node.commands import ReportNode
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
+from tests.support.node_records import FACTS, create_vm
 
 SIZE = 1 << 30
 
@@ -157,3 +159,19 @@ def test_image_names_may_have_dots_and_capitals(engine: Engine) -> None:
             msgspec.convert({"name": name}, UploadImage)
     with pytest.raises(Conflict, match="feature level 2"):
         encode_for_level(record, 1)
+
+
+async def test_slow_mirrors_do_not_delay_the_copy_that_a_vm_waits_for(
+    engine: Engine, tmp_path: Path, mirror: str
+) -> None:
+    engine.furnish()
+    harness = ReconcilerHarness(engine, tmp_path)
+    for name in ("one", "two"):
+        record(harness, name, f"{mirror}-{name}")
+    engine.run(ReportNode(node="n2", name="h2", facts=FACTS), node="n2")
+    facts = {"source": "upload", "sha256": "1" * 64, "size_bytes": 1, "virtual_bytes": 1, "format": "qcow2"}
+    image = engine.run(RecordImage(name="wanted", node="n2", state="ready", **facts), node="n2")["image"]
+    create_vm(engine, "web", image=image, node=NODE)
+    async with harness.run_reconcilers(ImageReconciler(harness.context)):
+        sql = "SELECT 1 FROM image_copy WHERE image = ? AND problem <> ''"  # this node has no way to the other one
+        await harness.wait_for(lambda: harness.row(sql, image), "an attempt")

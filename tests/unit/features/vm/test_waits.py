@@ -2,7 +2,7 @@
 
 from girginosvm.features.vm.on_host.plan import WAIT_LIMIT_MS
 from girginosvm.features.vm.power import StartVm, StopVm
-from tests.unit.features.vm.on_host.test_reconciler import harness, state
+from tests.unit.features.vm.on_host.test_reconciler import LONG_MS, create, harness, state
 from tests.unit.features.vm.test_long_tasks import do, end_of, operation, pass_time, started_vm
 
 __all__ = ["harness"]
@@ -26,3 +26,13 @@ async def test_start_without_a_network_fails_with_the_cause_and_is_still_carried
         faults.clear()
     harness.trigger()
     await harness.wait_for(lambda: state(harness, vm) == "running", "the start")
+
+
+async def test_forced_stop_does_not_wait_for_the_disk_of_a_new_vm(harness):
+    harness.on_report = harness.trigger
+    harness.host.state.delay("volumes.ensure", LONG_MS)
+    vm = create(harness, "web")
+    await harness.wait_for(lambda: harness.host.state.waiting, "the copy")
+    assert await do(harness, StopVm(vm=vm, force=True)) == "done"
+    creation = harness.row("SELECT id AS operation FROM operation WHERE kind = 'vm.create'")
+    assert (operation(harness, creation).state, operation(harness, creation).step) == ("running", "creating the disk")

@@ -96,6 +96,7 @@ async def test_outdated_task_does_not_start_a_stopped_vm(harness: ReconcilerHarn
     await harness.wait_for(lambda: harness.host.state.waiting, "the work to begin")
     response = harness.run(StopVm(vm=vm, force=True))
     assert await harness.wait_for(lambda: finished_state(harness, response), "the stop") == "done"
+    await harness.wait_for(lambda: not harness.row("SELECT 1 FROM operation WHERE state = 'running'"), "the creation")
     assert "started" not in events_of(harness, vm)
 
 

@@ -528,6 +528,19 @@ CREATE TABLE vm_processor (
   vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER surplus_booked AFTER INSERT ON vm_surplus BEGIN
+  UPDATE node_load SET memory_bytes = memory_bytes + new.memory_bytes, vcpus = vcpus + new.vcpu WHERE node = new.node;
+END;
+CREATE TRIGGER surplus_moved AFTER UPDATE OF node ON vm_surplus BEGIN
+  UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu WHERE node = old.node;
+  UPDATE node_load SET memory_bytes = memory_bytes + new.memory_bytes, vcpus = vcpus + new.vcpu WHERE node = new.node;
+END;
+CREATE TRIGGER surplus_released AFTER DELETE ON vm_surplus BEGIN
+  UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu WHERE node = old.node;
+END;
+CREATE TABLE vm_surplus (
+  vm TEXT PRIMARY KEY, node TEXT NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
 , cancelled_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;

@@ -19,8 +19,9 @@ from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.uefi.service import forget_variables
 from girginosvm.features.vm import rows, tasks
-from girginosvm.features.vm.capacity import require_capacity, require_cpus
+from girginosvm.features.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
+from girginosvm.features.vm.desired_state import VmSize
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.requirements import missing_firmware, require_firmware, require_uefi
@@ -159,7 +160,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             store_options(tx, self.vm, stored)
         operation = ""
         if options == stored or is_resized or is_redefined or has_new_processor:
-            operation = set_desired(tx, row, ApplyOptions.kind, power=tasks.kept_power(tx, row), **size)
+            operation = _redefine(tx, row, size)
         if options != stored:
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
         return VmChanged(self.vm, needs_restart or needed_restart, operation)
@@ -201,7 +202,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if changes_cores:
             rebook(tx, row, demand, memory_bytes)
         else:
-            require_capacity(tx, row, memory_bytes=memory_bytes - row.memory_bytes, firmware="")
+            require_capacity(tx, row, memory_bytes=memory_bytes - booked_size(tx, row).memory_bytes, firmware="")
         if changes_firmware:
             _require_firmware_on_all_nodes(tx, row, options)
         if options.secure_boot != before.secure_boot:
@@ -252,6 +253,16 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             iso=iso,
             boots_iso=bool(iso) and (self.boot == "iso" if self.boot else options.boots_iso),
         )
+
+
+def _redefine(tx: Tx, row: Vm, size: dict[str, Any]) -> str:
+    """Give a VM its size, and return the operation. What its guest may have stays booked until the node reports."""
+    booked, power = booked_size(tx, row), tasks.kept_power(tx, row)
+    was_created = tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND generation > 0", (row.id,))
+    operation = set_desired(tx, row, ApplyOptions.kind, power=power, **size)
+    may_run = tasks.has_guest(tx, row.id) or (was_created and power == "on")
+    book_guest(tx, get_vm(tx, row.id), booked if may_run else VmSize())
+    return operation
 
 
 def _live_part(options: VmOptions) -> dict[str, Any]:

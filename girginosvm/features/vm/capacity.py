@@ -1,4 +1,4 @@
-"""Checks that the node of a VM has enough memory, processors and space to enlarge the VM."""
+"""Books the memory and processors of a VM, and checks that its node has enough of them, and space, to enlarge it."""
 
 from __future__ import annotations
 
@@ -8,8 +8,26 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.desired_state import VmSize
 from girginosvm.features.vm.records import Vm
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+def booked_size(db: Reader | Tx, vm: Vm) -> VmSize:
+    """Return what a VM takes on its node: its own size, or that of its guest while that is larger."""
+    surplus = db.one("SELECT * FROM vm_surplus WHERE vm = ?", (vm.id,)) or {"vcpu": 0, "memory_bytes": 0}
+    return VmSize(vm.vcpu + surplus["vcpu"], vm.memory_bytes + surplus["memory_bytes"])
+
+
+@since(level=3)
+def book_guest(tx: Tx, vm: Vm, guest: VmSize) -> None:
+    """Book what a guest has beyond the size of its VM, in place of what was booked for that before."""
+    tx.execute("DELETE FROM vm_surplus WHERE vm = ?", (vm.id,))
+    vcpu, memory_bytes = max(0, guest.vcpu - vm.vcpu), max(0, guest.memory_bytes - vm.memory_bytes)
+    if vcpu or memory_bytes:
+        tx.insert("vm_surplus", vm=vm.id, node=vm.node, vcpu=vcpu, memory_bytes=memory_bytes)
 
 
 def require_space(tx: Tx, node: str, pool: str, size_bytes: int) -> int:

@@ -20,6 +20,17 @@ from girginosvm.features.vm.records import StoredTask
 REQUEST_TIMEOUT_MS: Final = 15 * 60 * 1000
 
 
+class VmSize(msgspec.Struct, frozen=True):
+    """Processors and memory."""
+
+    vcpu: int = 0
+    memory_bytes: int = 0
+
+    def at_least(self, other: VmSize) -> VmSize:
+        """Return the larger number of processors and the larger memory of both."""
+        return VmSize(max(self.vcpu, other.vcpu), max(self.memory_bytes, other.memory_bytes))
+
+
 class DesiredDisk(msgspec.Struct, frozen=True):
     """A disk. ``pool`` is the path of its pool. ``base`` is the image's path on this node; empty for a blank or adopted
     disk. ``waiting_for`` is the reason why the image is not on this node yet, or None. ``is_replicated``: DRBD has the
@@ -98,6 +109,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     reported_agent: bool = False
     reported_problem: str = ""
     reported_lacks: str = ""
+    booked: VmSize | None = None  # None if the size of the guest is not reported: below level 3, or if it was adopted
     reported_processor: GuestProcessor | None = None
 
     def disk(self, number: int) -> DesiredDisk:

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Invalid
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Follow, Holding, Keep
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.lost_images import give_up_creations
@@ -109,6 +109,7 @@ HOLDINGS: Final = (
     # Without its last report, a VM that joins would count as new, and get an empty disk in place of a missing one.
     Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0})),
     Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
+    Holding("vm_surplus", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=Copy(), move=Follow()),
     Holding("vm_foreign", node=Delete()),
     Holding("placement", vm=Delete(), node=Keep(), clone=BY_COMMAND, join=BY_COMMAND, move=Call(_move_placement)),
     Holding(

@@ -15,7 +15,8 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
+from girginosvm.features.vm.capacity import book_guest, booked_size
+from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, VmSize
 from girginosvm.features.vm.records import Vm, disks_of, find_observed, find_vm
 from girginosvm.features.vm.rows import retain_disk
 from girginosvm.features.vm.service import get_vm, skip_reboots
@@ -66,6 +67,7 @@ class ReportVm(
     processor: Annotated[GuestProcessor | None, field("Processor and machine type, if they changed.", since=3)] = None
     step_message: Annotated[Message | None, field("Code and values of the step.", since=3)] = None
     problem_message: Annotated[Message | None, field("Code and values of the problem.", since=3)] = None
+    guest_size: Annotated[VmSize | None, field("Size of the guest, if another one is booked.", since=3)] = None
     stopped_generation: Annotated[
         int, field("Generation whose request to stop is done, although the VM is not complete.", ge=0, since=3)
     ] = 0
@@ -99,6 +101,10 @@ class ReportVm(
         )
         if self.processor is not None:
             processors.record_observed(tx, self.vm, self.processor)
+        if self.guest_size is not None:
+            # Until the domain is defined with the newest size, a guest can still be started with an earlier one.
+            is_current = self.observed_generation >= row.generation
+            book_guest(tx, row, self.guest_size if is_current else self.guest_size.at_least(booked_size(tx, row)))
         if self.lacks:
             tx.execute("INSERT OR REPLACE INTO vm_restart VALUES (?, ?)", (self.vm, self.lacks))
         else:

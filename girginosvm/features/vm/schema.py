@@ -192,4 +192,24 @@ END;
         level=2,
     ),
     SchemaChange(11, "ALTER TABLE vm_task ADD COLUMN cancelled_by TEXT NOT NULL DEFAULT '';\n", level=3),
+    # vm_surplus: what the guest of a VM that was made smaller has beyond the VM's size, until it is restarted.
+    SchemaChange(
+        12,
+        """
+CREATE TABLE vm_surplus (
+  vm TEXT PRIMARY KEY, node TEXT NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER surplus_booked AFTER INSERT ON vm_surplus BEGIN
+  UPDATE node_load SET memory_bytes = memory_bytes + new.memory_bytes, vcpus = vcpus + new.vcpu WHERE node = new.node;
+END;
+CREATE TRIGGER surplus_moved AFTER UPDATE OF node ON vm_surplus BEGIN
+  UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu WHERE node = old.node;
+  UPDATE node_load SET memory_bytes = memory_bytes + new.memory_bytes, vcpus = vcpus + new.vcpu WHERE node = new.node;
+END;
+CREATE TRIGGER surplus_released AFTER DELETE ON vm_surplus BEGIN
+  UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu WHERE node = old.node;
+END;
+""",
+        level=3,
+    ),
 )

@@ -27,17 +27,3 @@ def _known_fault(symptom, is_met_by):
         return sequence
 
     return register
-
-
-def _shrinks_memory_of_guest(run, action, fields):
-    if action != "ChangeVm":
-        return False
-    plans = {plan.name: plan.memory_mb for plan in run.cluster.list("ListPlans")}
-    vm = run.find_vm(fields["vm"])
-    is_off = vm.state == "stopped" and vm.desired == "off"
-    return not is_off and fields.get("memory_mb", plans.get(fields.get("plan"), vm.memory_mb)) < vm.memory_mb
-
-
-@_known_fault("bookings: 512 MiB of memory are booked, and its VMs have 1024", _shrinks_memory_of_guest)
-async def memory_that_a_running_guest_still_has_is_free(run):
-    await run.do("ChangeVm", vm="web", memory_mb=512)

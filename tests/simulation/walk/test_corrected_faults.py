@@ -38,6 +38,21 @@ def test_clone_leaves_no_snapshot_whichever_call_fails(call):
     run_sequence(sequence)
 
 
+def test_memory_that_a_guest_still_has_stays_booked_on_its_way_through_the_cluster():
+    def used_mb(run):
+        return [node.memory_used_mb for node in sorted(run.cluster.list("ListNodes"), key=lambda node: node.name)]
+
+    async def sequence(run):
+        await step(run, "ChangeVm", vm="web", memory_mb=512)
+        assert await run.do("MigrateVm", vm="web") == ""
+        await step(run, "wait", seconds=1)
+        assert used_mb(run) == [0, 1024]
+        await step(run, "RebootVm", vm="web", force=True)
+        assert used_mb(run) == [0, 512]
+
+    run_sequence(sequence)
+
+
 def test_deletion_that_succeeds_at_the_second_attempt_names_its_user():
     async def sequence(run):
         await run.do("fail_driver", node="h1", call=2)

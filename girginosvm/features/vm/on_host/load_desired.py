@@ -22,7 +22,7 @@ from girginosvm.features.network.records import Interface, interfaces
 from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica.service import is_device
-from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
+from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm, VmSize
 from girginosvm.features.vm.options import decode_options
 from girginosvm.features.vm.records import Disk, LeftoverKind, StoredTask, Vm
 from girginosvm.state.reader import Reader
@@ -50,6 +50,8 @@ class _VmWithReport(Vm, frozen=True, kw_only=True):
     f_agent: bool
     f_problem: str
     asked_ms: int
+    booked_vcpu: int
+    booked_bytes: int
 
 
 class _DiskWithImage(Disk, frozen=True, kw_only=True):
@@ -101,8 +103,10 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
         "ifnull(f.generation, 0) AS f_generation, ifnull(f.reboots, 0) AS f_reboots, "
         "ifnull(f.acceleration, '') AS f_acceleration, ifnull(f.agent, 0) AS f_agent, "
         "ifnull(f.problem, '') AS f_problem, ifnull((SELECT max(created_at_ms) FROM operation o "
-        "WHERE o.subject_id = vm.id AND o.generation = vm.generation), 1) AS asked_ms "
-        f"FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE {condition} ORDER BY vm.id",
+        "WHERE o.subject_id = vm.id AND o.generation = vm.generation), 1) AS asked_ms, "
+        "vm.vcpu + ifnull(s.vcpu, 0) AS booked_vcpu, vm.memory_bytes + ifnull(s.memory_bytes, 0) AS booked_bytes "
+        "FROM vm LEFT JOIN vm_found f ON f.vm = vm.id LEFT JOIN vm_surplus s ON s.vm = vm.id "
+        f"WHERE {condition} ORDER BY vm.id",
         (value,),
     )
     # Disks of adopted VMs are outside all pools. They are never created or deleted.
@@ -135,13 +139,15 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
     if reader.level < 2:  # there are no commands yet to withdraw a request or to report the size of a disk
         rows, unmeasured = [msgspec.structs.replace(row, asked_ms=0) for row in rows], {}
     extras = _extras(reader, context, condition, value)
+    reports_guests = reader.level >= processors.LEVEL
     return tuple(
         msgspec.structs.replace(
             _desired_vm(row, disks.get(row.id, []), nics.get(row.id, []), context, image_directory),
             firewall_revision=revisions.get(row.id, 0),
             unmeasured_disks=tuple((disk.n, disk.path) for disk in unmeasured.get(row.id, [])),
             is_changeable=reader.level > 1,
-            reports_processor=reader.level >= processors.LEVEL and not row.adopted,
+            reports_processor=reports_guests and not row.adopted,
+            booked=VmSize(row.booked_vcpu, row.booked_bytes) if reports_guests and not row.adopted else None,
             **extras.get(row.id, {}),
         )
         for row in rows

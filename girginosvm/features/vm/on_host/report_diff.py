@@ -10,8 +10,8 @@ from girginosvm.core.host.hung_domains import is_hung, not_responding
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.stored_messages import as_value, shorten
 from girginosvm.core.texts.stored_texts import as_sentence
-from girginosvm.features.vm.desired_state import DesiredVm
-from girginosvm.features.vm.on_host.plan import guest_lacks
+from girginosvm.features.vm.desired_state import DesiredVm, VmSize
+from girginosvm.features.vm.on_host.plan import guest_lacks, has_guest
 from girginosvm.features.vm.reports import ReportVm
 
 # After these errors the request is still pending: the host has not refused it.
@@ -57,7 +57,19 @@ def build_report(
         disks_never_created=disks_never_created,
         lacks=guest_lacks(vm, domain) if vm.is_changeable else "",
         processor=None if processor == vm.reported_processor else processor,
+        guest_size=_guest_size(
+            vm, domain, is_current=max(observed_generation, vm.reported_generation) >= vm.generation
+        ),
     )
+
+
+def _guest_size(vm: DesiredVm, domain: ObservedDomain | None, *, is_current: bool) -> VmSize | None:
+    """Return the size of the guest if reporting it changes what is booked, or else None."""
+    if vm.booked is None or (domain is not None and domain.power is PowerState.UNKNOWN):
+        return None
+    guest = VmSize(domain.vcpu, domain.memory_bytes) if domain and has_guest(domain) else VmSize()
+    needed = guest.at_least(VmSize(vm.vcpu, vm.memory_bytes) if is_current else vm.booked)
+    return None if needed == vm.booked else guest
 
 
 def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
@@ -82,4 +94,5 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
         report.problem,
         report.lacks,
     )
-    return now != before or report.processor is not None or bool(report.step and report.step != last_step)
+    has_news = report.processor is not None or report.guest_size is not None
+    return now != before or has_news or bool(report.step and report.step != last_step)

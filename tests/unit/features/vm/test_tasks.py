@@ -175,7 +175,6 @@ async def test_rebuild_that_fails_at_the_power_off_leaves_no_volume(harness):
     assert harness.host.state.section("volumes") == {}
 
 
-@pytest.mark.xfail(reason="memory is free at once, although the guest has it", raises=pytest.fail.Exception)
 async def test_memory_that_is_taken_from_a_running_vm_stays_booked_until_its_restart(harness):
     vm = create_vm(harness.engine, "db", memory_mb=12 * 1024)["vm"]  # the host has 16 GiB
     harness.trigger()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha import legacy
@@ -36,13 +35,20 @@ class _Node(Record, frozen=True, kw_only=True):
     taken_bytes: int
 
 
-_NODES: Final = """WITH fails_too(node) AS (SELECT ?1 UNION SELECT node FROM node_domain
-    WHERE domain <> '' AND domain = (SELECT domain FROM node_domain WHERE node = ?1))
-  SELECT node.id, node.id IN fails_too AS shares_domain, node.memory_bytes - reserve_bytes AS usable_bytes,
-    ifnull(load.memory_bytes, 0) AS provisioned_bytes,
-    (SELECT ifnull(sum(vm.memory_bytes), 0) FROM replica r JOIN vm ON vm.id = r.vm
-      WHERE r.node = node.id AND r.removing = 0 AND vm.node <> node.id AND vm.node IN fails_too) AS taken_bytes
-  FROM node LEFT JOIN node_load load ON load.node = node.id ORDER BY node.id"""
+def _load_nodes(tx: Tx, vm: Vm) -> dict[str, _Node]:
+    domain = tx.value("SELECT domain FROM node_domain WHERE node = ?", (vm.node,)) or None
+    rows = tx.load(
+        _Node,
+        "SELECT id, id IN (SELECT node FROM node_domain WHERE domain = ?2) AS shares_domain, "
+        "node.memory_bytes - reserve_bytes AS usable_bytes, "
+        "ifnull((SELECT memory_bytes FROM node_load WHERE node = node.id), 0) AS provisioned_bytes, "
+        "(SELECT ifnull(sum(vm.memory_bytes), 0) FROM replica r JOIN vm ON vm.id = r.vm WHERE r.node = node.id "
+        "AND r.removing = 0 AND vm.node <> node.id "
+        "AND (vm.node = ?1 OR vm.node IN (SELECT node FROM node_domain WHERE domain = ?2))) AS taken_bytes "
+        "FROM node ORDER BY id",
+        (vm.node, domain),
+    )
+    return {row.id: row for row in rows}
 
 
 def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool) -> str:
@@ -60,7 +66,7 @@ def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool) -> str:
 def _best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
     """Prefer a node that has the memory for all VMs that it would take over together with this one, then another
     failure domain, then the fewest VMs and copies of the VM's anti-affinity group, then the most memory to spare."""
-    loads = {node.id: node for node in tx.load(_Node, _NODES, (vm.node,))}
+    loads = _load_nodes(tx, vm)
     members = group_members_by_node(tx, vm.project, vm.anti_affinity, with_copies=True)
 
     def rank(node: str) -> tuple[bool, bool, int, int]:

@@ -77,7 +77,7 @@ def test_each_table_is_declared_once_by_the_feature_that_creates_it() -> None:
         for feature, table in declared
         if not re.search(rf"CREATE TABLE {table} ", BOOTSTRAP + "".join(change.sql for change in feature.schema))
     ]
-    assert foreign == ["vm_migration"]  # a released schema change of "vm" creates it for "migration"
+    assert foreign == ["vm_leftover", "vm_migration"]  # a released schema change of "vm" creates them for "migration"
 
 
 @pytest.mark.parametrize("holding", REGISTRY.holdings, ids=lambda holding: holding.table)

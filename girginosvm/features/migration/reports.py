@@ -229,8 +229,10 @@ def cancel_for_power_off(tx: Tx, vm: str) -> None:
     No node has to agree: the target never resumes a guest without ``CompleteMigration``, which is refused from now on,
     and until then the old disks have every write.
     """
-    sql = "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?"
-    if migration := tx.load_one(Migration, sql, (vm,)):
+    migration = tx.load_one(
+        Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (vm,)
+    )
+    if migration is not None:
         problem = phrase("the migration was cancelled, because the VM is powered off")
         fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
 

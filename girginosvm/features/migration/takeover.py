@@ -27,8 +27,10 @@ def discard_guests(tx: Tx, row: Vm, node: str) -> None:
 @since(level=3)
 def _leave_copies(tx: Tx, row: Vm) -> None:
     """Let the old node delete the volumes that `ha unprepare` was filling. No guest has written to them."""
-    sql = "SELECT *, ? AS generation FROM vm_migration WHERE vm = ? AND source = target"
-    if migration := tx.load_one(Migration, sql, (row.generation, row.id)):
+    migration = tx.load_one(
+        Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (row.id,)
+    )
+    if migration is not None and migration.source == migration.target:
         new = (disk for disk in new_disks(tx, migration, row.generation) if not disk.is_replicated)
         disks = msgspec.json.encode([LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "") for disk in new]).decode()
         kind = LeftoverKind.TAKEN_OVER.value

@@ -9,14 +9,13 @@ from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, De
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.lost_images import give_up_creations
-from girginosvm.features.vm.records import LeftoverKind, StoredTask
+from girginosvm.features.vm.records import StoredTask
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 WAIT_HINT: Final = phrase("try again when that has ended; girginosvm operation list shows the work in progress")
-_WAIT_FOR_NODE: Final = phrase("their node deletes them by itself; try again then")
 
 
 def _move_placement(tx: Tx, vm: str) -> None:
@@ -33,27 +32,6 @@ def _restart_task(tx: Tx, row: Row) -> None:
         raise Invalid("body-invalid", phrase("a row does not fit the table {table}", table="vm_task")) from error
     tasks.start_task(tx, get_vm(tx, row["vm"]), task)
 
-
-def _release_former_disks(tx: Tx, vm: str) -> None:
-    """Let the nodes that a deleted VM has left delete its former disks, which they would otherwise retain.
-
-    They remain the only ones if the VM is lost with its node, or is deleted before that node has confirmed its arrival.
-    """
-    tx.execute(
-        "UPDATE vm_leftover SET moved = ?2 WHERE vm = ?1 AND moved = ?3 AND EXISTS (SELECT 1 FROM vm "
-        "LEFT JOIN vm_found f ON f.vm = vm.id WHERE vm.id = ?1 "
-        "AND (doomed = 'purge' OR doomed = 'keep' AND f.generation > vm_leftover.generation))",
-        (vm, LeftoverKind.SUPERSEDED.value, LeftoverKind.MOVED.value),
-    )
-
-
-_OLD_DISKS: Final = Block(
-    phrase("the old disks of these moved VMs still need it"),
-    hint=_WAIT_FOR_NODE,
-    named_by="name",
-    where="instr(disks, ?1)",
-    level=3,
-)
 
 HOLDINGS: Final = (
     Holding(
@@ -129,29 +107,6 @@ HOLDINGS: Final = (
         ),
         clone=LEFT_OUT,
         join=Copy(store=_restart_task, wait=Block(phrase("these VMs are being changed"), hint=WAIT_HINT)),
-    ),
-    Holding(
-        "vm_leftover",
-        vm=Call(_release_former_disks, level=3),
-        clone=LEFT_OUT,
-        move=Keep(),
-        node=(
-            Block(
-                phrase("it has not deleted the old disks of these moved VMs yet"),
-                hint=phrase("try again when it has; use --lost only if the host is switched off for good"),
-                named_by="name",
-                level=3,
-            ),
-            Delete(),
-        ),
-        pool=_OLD_DISKS,
-        image=_OLD_DISKS,
-        join=Block(
-            phrase("the old disks of these moved VMs are not deleted yet"),
-            hint=_WAIT_FOR_NODE,
-            named_by="name",
-            where="node = ?1",
-        ),
     ),
     Holding("vm_home", vm=Delete(), node=Delete(level=3), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
 )

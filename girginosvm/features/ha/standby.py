@@ -39,13 +39,12 @@ def _load_nodes(tx: Tx, vm: Vm) -> dict[str, _Node]:
     domain = tx.value("SELECT domain FROM node_domain WHERE node = ?", (vm.node,)) or None
     rows = tx.load(
         _Node,
-        "SELECT id, id IN (SELECT node FROM node_domain WHERE domain = ?2) AS shares_domain, "
-        "node.memory_bytes - reserve_bytes AS usable_bytes, "
-        "ifnull((SELECT memory_bytes FROM node_load WHERE node = node.id), 0) AS provisioned_bytes, "
-        "(SELECT ifnull(sum(vm.memory_bytes), 0) FROM replica r JOIN vm ON vm.id = r.vm WHERE r.node = node.id "
-        "AND r.removing = 0 AND vm.node <> node.id "
-        "AND (vm.node = ?1 OR vm.node IN (SELECT node FROM node_domain WHERE domain = ?2))) AS taken_bytes "
-        "FROM node ORDER BY id",
+        "SELECT id, ifnull(domain = ?2, 0) AS shares_domain, node.memory_bytes - reserve_bytes AS usable_bytes, "
+        "ifnull(load.memory_bytes, 0) AS provisioned_bytes, ifnull(taken.bytes, 0) AS taken_bytes FROM node "
+        "LEFT JOIN node_domain d ON d.node = id LEFT JOIN node_load load ON load.node = id "
+        "LEFT JOIN (SELECT r.node, sum(memory_bytes) AS bytes FROM replica r JOIN vm ON vm.id = r.vm "
+        "LEFT JOIN node_domain own ON own.node = vm.node WHERE r.removing = 0 AND r.node <> vm.node "
+        "AND (vm.node = ?1 OR own.domain = ?2) GROUP BY r.node) taken ON taken.node = id ORDER BY id",
         (vm.node, domain),
     )
     return {row.id: row for row in rows}

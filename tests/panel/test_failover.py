@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import pytest
 from playwright.sync_api import expect
 
 from girginosvm.core.texts.messages import Message, message
 from tests.panel.test_replicas import ON_N1, ON_N2, ON_N3, last_command, line, replicate
 from tests.support.fake_daemon_failover import decision_row, protection_row
-from tests.support.fake_daemon_rows import MARKUP
+from tests.support.fake_daemon_rows import MARKUP, replica_row
 from tests.support.forty_vms import daemon, healthy_cluster
 
 __all__ = ["daemon", "healthy_cluster"]
@@ -103,3 +104,20 @@ def test_decisions_are_turkish_sentences_and_timeline_follows_failover(open_page
     daemon.put("decisions", "ha_decision", finished)
     expect(page.locator(".took")).to_have_text(["6.200 ms", "13.840 ms", "62 ms", "407 ms"])
     expect(page.locator(".timeline header")).to_contain_text("20.509 ms")
+
+
+def test_vm_whose_own_copy_has_failed_is_degraded_and_its_copy_can_be_attached(open_page: Any, daemon: Any) -> None:
+    vm = daemon.fake.rows["vms"][ON_N3]
+    failed = {"vm": vm["name"], "disk": "missing", "problem_code": "replica-detached", "problem": "an error"}
+    daemon.put("replicas", "replica_found", replica_row(ON_N3, "n3", **failed))
+    warning = msgspec.to_builtins(message("ha.degraded", node="n3", standby="n1"))
+    daemon.put("protections", "ha_vm", protection_row(vm, "n1", "degraded") | {"warnings": [warning]})
+    page = open_page(f"#/replicas/{ON_N3}")
+    expect(line(page, ON_N3)).to_contain_text("Degraded")
+    expect(page.locator("section.failover")).to_contain_text("do not switch n1 off. Would restart on n1")
+    expect(page.locator("section.replicas")).to_contain_text("The disk below the copy on n3 has had an error")
+    expect(page.locator("section.replicas button")).to_have_text(["Attach the copy again…"])
+    page.get_by_role("button", name="Attach the copy again…").click()
+    page.get_by_role("alertdialog").get_by_role("button", name="Attach the copy").click()
+    expect(page.get_by_role("alertdialog")).to_have_count(0)
+    assert last_command(daemon) == ("POST", "/v1/replicas/reconnect", {"vm": ON_N3})

@@ -1115,6 +1115,8 @@ export default {
   "stays.node-cordoned": "No other node accepts VMs now.",
   "stays.node-unheard": "No other node is reachable.",
   "stays.group-apart": "Each other node has a VM of its anti-affinity group.",
+  "stays.replica-needed": "It is on another node, but depends on its copy here.",
+  "stays.next.replica-needed": "Repair the copy on its own node before you switch the host off.",
   "stays.next": "Shut it down before you switch the host off.",
   "stays.next.vm-off": "It returns when it has been started.",
   "stays.next.vm-paused": "Start it, and it moves; or shut it down.",

@@ -1115,6 +1115,8 @@ export default {
   "stays.node-cordoned": "Şu anda başka hiçbir düğüm sanal makine almıyor.",
   "stays.node-unheard": "Başka hiçbir düğüme erişilemiyor.",
   "stays.group-apart": "Diğer düğümlerin her birinde anti-affinity grubundan bir sanal makine var.",
+  "stays.replica-needed": "Başka bir düğümde, ancak buradaki kopyasına bağımlı.",
+  "stays.next.replica-needed": "Sunucuyu kapatmadan önce kendi düğümündeki kopyayı onarın.",
   "stays.next": "Sunucuyu kapatmadan önce onu kapatın.",
   "stays.next.vm-off": "Başlatıldığında geri döner.",
   "stays.next.vm-paused": "Başlatırsanız taşınır; ya da kapatın.",

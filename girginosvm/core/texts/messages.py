@@ -69,6 +69,9 @@ MESSAGES: Final = {
     "ha.voters-absent": "the VM was not protected when {node} failed, because a witness or other voting node was away "
     "({names}), so the copy on {standby} may lack its last writes; if that host is off, run: girginosvm drbd "
     "promote VM",
+    "ha.standby-booted": "{standby} has booted since the copies were last connected, so its copy may lack the last "
+    "writes; start {node}, or, if that host is off, run: girginosvm drbd promote VM",
+    "ha.degraded": "the copy on {node} is not up to date, so the VM depends on the one on {standby}",
     "ha.few-nodes": "too few voting nodes are online: one more failure would end the quorum; a witness counts",
     "ha.unsuitable": "{standby} {why}",
     "ha.no-lease": "{node} has no lease from {standby} yet; if this lasts, check the service girginosvm-guard and UDP "

@@ -65,6 +65,7 @@ MANIFEST: Final = Feature(
         "vm.hold-ended": "the hold on failovers of VM {name} was ended",
         "vm.replicas-asked": "replication of the disks of VM {name} on {nodes} was requested",
         "vm.copy-discarded": "the copy of the disks of VM {name} on {node} is overwritten by the other one",
+        "vm.copy-forced": "VM {name} may use its copy on {node}, although that may lack writes",
         "vm.promoted": "VM {name} was taken over by {node}, because {old} has failed",
     },
 )

@@ -20,7 +20,7 @@ from girginosvm.features.replica import creation
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.options import get_options
-from girginosvm.features.vm.records import Vm, disks_of
+from girginosvm.features.vm.records import Vm, disks_of, find_observed
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -164,6 +164,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
         require_not_migrating(tx, row)
         if not replicas.uses_replicas(tx, self.vm):
             raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
+        replicas.require_current_own_copy(tx, row)
         return start_disk_copy(tx, row, kind="vm.unreplicate")
 
 
@@ -259,13 +260,18 @@ def _require_separated(tx: Tx, row: Vm, standby: str, *, force: bool) -> None:
     )
 
 
+@since(level=3, before=legacy.lacks_writes)
+def _lacks_writes(tx: Tx, vm: str, node: str) -> bool:
+    return replicas.lacks_writes(tx, vm, node)
+
+
 def _state_of_copy(tx: Tx, vm: str, node: str) -> str:
     """Return the state of the copy of a VM's disks on a node.
 
     Its own report is not enough: a copy that has lost its connection calls itself up to date, even if the VM has
     written more since.
     """
-    if tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0", (vm,)):
+    if _lacks_writes(tx, vm, node):
         return "outdated"
     found = tx.one("SELECT disk FROM replica_found WHERE vm = ? AND node = ?", (vm, node))
     return str(found["disk"]) if found else "unknown"
@@ -275,25 +281,32 @@ def _state_of_copy(tx: Tx, vm: str, node: str) -> str:
     "POST /v1/replicas/reconnect",
     cli="drbd recover",
     permission="ha.recover",
-    summary="Connect the copies of replicated disks again",
+    summary="Attach and connect the copies of replicated disks again",
     audit="connect the copies of replicated disks again",
     response=dict[str, int],
     status=202,
-    levels=(2,),
+    levels=(2, 3),
     positionals=("vm",),
     examples=("girginosvm drbd recover", "girginosvm drbd recover web01 --discard node1"),
 )
 class RecoverReplicas(Command, frozen=True, kw_only=True):
-    """Nodes connect by themselves after a failure or a reboot. Only if both copies were written separately (a split
-    brain), you have to decide which one is overwritten; `drbd status` shows what each of them has."""
+    """Run it after the repair of a disk whose copy DRBD has detached. Nodes connect by themselves after a failure or a
+    reboot. Only if both copies were written separately (a split brain), you have to decide which one is overwritten;
+    `drbd status` shows what each of them has."""
 
     vm: Annotated[str, field("VM; empty: all.", resource="vm", max_length=127)] = ""
     discard: Annotated[
         str,
         field("Node whose copy is overwritten by the other one where they differ.", resource="node", max_length=253),
     ] = ""
+    force: Annotated[
+        bool,
+        field("Let a stopped VM use its own copy, although that has had an error. Its later writes are lost.", since=2),
+    ] = False
 
     def apply(self, tx: Tx) -> dict[str, int]:
+        if self.force:
+            self._use_own_copy(tx)
         if self.discard:
             self._check_discard(tx)
             replicas.discard_copy(tx, self.vm, self.discard)
@@ -311,16 +324,38 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
         else:
             tx.event("cluster.reconnect-asked", "cluster", "", event_text("cluster.reconnect-asked"))
 
-    def _check_discard(self, tx: Tx) -> None:
+    def _named_vm(self, tx: Tx) -> Vm:
         if not self.vm:
             detail = phrase("name the VM whose copy is to be overwritten")
             raise Invalid("vm-required", detail, errors=(field_error("/vm", detail),))
-        row = get_vm(tx, self.vm)
+        return get_vm(tx, self.vm)
+
+    def _use_own_copy(self, tx: Tx) -> None:
+        """Give up the writes that the copy on the VM's node has missed. The permission ends when that copy is used."""
+        row = self._named_vm(tx)
+        require_not_migrating(tx, row)
+        if not replicas.is_detached(tx, self.vm, row.node):
+            return
+        name, observed = nodes.node_name(tx, row.node), find_observed(tx, self.vm)
+        if observed and observed.state in ("running", "paused"):
+            raise SafetyCheckFailed(
+                "replica-in-use",
+                phrase("VM {name} cannot go back to older data while it has a guest", name=row.name),
+                hint=f"girginosvm vm stop {row.name} --force",
+            )
+        replicas.end_protection(tx, self.vm)
+        replicas.force_primary(tx, self.vm, row.node)
+        tx.event("vm.copy-forced", "vm", self.vm, event_text("vm.copy-forced", name=row.name, node=name))
+
+    def _check_discard(self, tx: Tx) -> None:
+        row = self._named_vm(tx)
         name = nodes.node_name(tx, self.discard)
         if self.discard not in replicas.replica_nodes(tx, self.vm):
             raise NotFound(
                 "not-replicated", phrase("node {name} has no copy of the disks of VM {vm}", name=name, vm=row.name)
             )
+        if self.discard != row.node and not self.force:
+            replicas.require_current_own_copy(tx, row)
         if self.discard == row.node:
             raise SafetyCheckFailed(
                 "replica-in-use",

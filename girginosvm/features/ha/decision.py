@@ -23,7 +23,7 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     the VM's interfaces need a lease. ``lease_left_ms``: how long they may still have one. ``failed_nodes``: other nodes
     whose VMs were taken over in the last minute. ``missing_cpu_model`` and ``missing_machine_type``: the VM's, if the
     standby node does not offer them. ``unmet_needs``: what else placement has against the standby node.
-    ``was_in_sync``: the VM was not protected when its node became unreachable, but is not known to have written alone.
+    ``was_in_sync``: the VM's node is unreachable, and the standby node's copy is not known to have missed writes.
     ``absent_voters``: the nodes whose absence had ended its protection.
     """
 
@@ -109,6 +109,8 @@ def _why_outdated(facts: FailoverFacts) -> Message:
         return message("ha.behind", standby=facts.standby)
     if not facts.was_in_sync or facts.standby_disk not in ("up-to-date", "consistent"):
         return message("ha.outdated", standby=facts.standby)
+    if facts.protected:  # so its copy is only consistent
+        return message("ha.standby-booted", node=facts.node, standby=facts.standby)
     if facts.absent_voters:
         return message("ha.voters-absent", node=facts.node, standby=facts.standby, names=facts.absent_voters)
     return message("ha.unprotected", node=facts.node, standby=facts.standby)

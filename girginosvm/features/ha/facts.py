@@ -17,6 +17,7 @@ from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import missing_settings
+from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import has_enough_nodes
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.reader import Reader
@@ -98,15 +99,14 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
 
 @since(level=3, before=legacy.complete_facts)
 def _complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> FailoverFacts:
-    """Add what the standby node lacks, and why the VM of an unreachable node was not protected."""
+    """Add what the standby node lacks, and what is known about its copy after a failure."""
     facts = msgspec.structs.replace(facts, unmet_needs=unmet_needs(db, get_vm(db, row.id), row.standby))
-    if row.protected or row.unreachable_at_ms is None:
+    if row.unreachable_at_ms is None:
         return facts
-    wrote_alone = db.value("SELECT wrote_alone FROM replica_set WHERE vm = ?", (row.id,))
     return msgspec.structs.replace(
         facts,
-        was_in_sync=not wrote_alone,
-        absent_voters=db.value("SELECT absent_voters FROM replica_set WHERE vm = ?", (row.id,)),
+        was_in_sync=not replicas.lacks_writes(db, row.id, row.standby),
+        absent_voters=db.value("SELECT absent_voters FROM replica_set WHERE vm = ? AND NOT protected", (row.id,)) or "",
     )
 
 

@@ -41,3 +41,8 @@ def failed_starts(db: Reader | Tx, node: str, vm: str = "") -> list[Any]:
 def best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
     """Choose the standby node as the node of a new VM."""
     return suitable[0]
+
+
+def lacks_writes(tx: Tx, vm: str, node: str) -> bool:
+    """An error of the copy itself does not count."""
+    return tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0", (vm,)) is not None

@@ -25,6 +25,7 @@ from girginosvm.features.ha.facts import (
     recent_failovers,
 )
 from girginosvm.features.ha.records import StoredDecision, WatchedVm
+from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
@@ -89,8 +90,21 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
     for row in rows:
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
         reasons = [_with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
-        warnings = [*uefi.standby_warnings(reader, row.id, row.standby_name), *_migration_warnings(reader, row)]
-        states = {"paused": facts.paused, "held": facts.held, "stopped": not facts.running, "unprotected": reasons}
+        degraded = (
+            [message("ha.degraded", node=facts.node, standby=facts.standby)] if needed_node(reader, row.id) else []
+        )
+        warnings = [
+            *degraded,
+            *uefi.standby_warnings(reader, row.id, row.standby_name),
+            *_migration_warnings(reader, row),
+        ]
+        states = {
+            "paused": facts.paused,
+            "held": facts.held,
+            "degraded": degraded,
+            "stopped": not facts.running,
+            "unprotected": reasons,
+        }
         items.append(
             responses.Protection(
                 id=row.id,

@@ -13,6 +13,7 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated
 from girginosvm.features.migration.handover import can_hand_over
 from girginosvm.features.migration.start import address_conflict, group_members, migration_request, space_needed
+from girginosvm.features.needed_copies import DependentVm, vms_that_need
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import explain, main_reason, summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
@@ -65,8 +66,9 @@ class EvacuatedVm(msgspec.Struct, frozen=True, kw_only=True):
 
 class Evacuation(msgspec.Struct, frozen=True, kw_only=True):
     """``active``: the running VMs move away. ``remaining``: VMs on the node, off ones included. ``running``: VMs that
-    the host would end if it was switched off, unmanaged and arriving ones included. ``minutes_left``: by the speed of
-    earlier migrations; null if there were none, or nothing can move."""
+    the host would end if it was switched off, unmanaged and arriving ones included, and those of other nodes that
+    depend on their copy here. ``minutes_left``: by the speed of earlier migrations; null if there were none, or nothing
+    can move."""
 
     node: str
     active: bool
@@ -121,14 +123,16 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
             for row, vm in zip([*rows, *away_rows], [*here, *away], strict=True)
             if vm.state in ("moving", "waiting", "arriving") or (vm.state == "away" and returns and not vm.code)
         ]
+        dependent = [_dependent_vm(vm) for vm in vms_that_need(reader, self.node)]
+        away = [vm for vm in away if all(vm.id != other.id for other in dependent)]
         counts = reader.all(_COUNTS, (self.node,))[0]
         return Evacuation(
             node=nodes.node_name(reader, self.node),
             active=active,
             remaining=counts["remaining"],
-            running=counts["running"] + len(unmanaged) + sum(vm.state == "arriving" for vm in away),
+            running=counts["running"] + len(unmanaged) + len(dependent) + sum(vm.state == "arriving" for vm in away),
             minutes_left=_minutes_left(reader, moving),
-            items=sorted([*here, *away, *unmanaged], key=lambda vm: (vm.name, vm.id)),
+            items=sorted([*here, *away, *unmanaged, *dependent], key=lambda vm: (vm.name, vm.id)),
         )
 
 
@@ -169,7 +173,14 @@ def _vm_elsewhere(planner: _Planner, row: _ListedVm, node: str, *, returns: bool
     )
 
 
-def _evacuated_vm(row: Vm | UnmanagedVm, state: str, reason: _Reason | None, *, other_node: str = "") -> EvacuatedVm:
+def _dependent_vm(vm: DependentVm) -> EvacuatedVm:
+    detail = f"it is on {vm.node_name}, whose copy of its disks is not up to date, and depends on the copy here"
+    return _evacuated_vm(vm, "stays", _Reason(code="replica-needed", detail=detail), other_node=vm.node_name)
+
+
+def _evacuated_vm(
+    row: Vm | UnmanagedVm | DependentVm, state: str, reason: _Reason | None, *, other_node: str = ""
+) -> EvacuatedVm:
     reason = reason or _Reason(detail="")
     return EvacuatedVm(
         name=row.name,

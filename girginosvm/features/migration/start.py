@@ -265,6 +265,8 @@ def _other_replica(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
             phrase("cannot migrate VM {name} there: its disks are replicated on {names}", name=row.name, names=names),
             hint=phrase("end the replication first: girginosvm ha unprepare {name}", name=row.name),
         )
+    if not can_hand_over(db, row):  # a guest needs both copies to move
+        replicas.require_current_own_copy(db, row)
     if (
         found
         and found.connection != "connected"

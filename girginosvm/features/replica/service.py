@@ -116,17 +116,11 @@ def lacks_writes(db: Reader | Tx, vm: str, standby: str) -> bool:
     return db.one(sql, (vm,)) is not None or is_detached(db, vm, standby)
 
 
-def has_every_write(db: Reader | Tx, vm: str, node: str) -> bool:
-    """Return whether a node has last reported its copy as up to date and connected, and no error is known of it."""
-    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND disk = 'up-to-date' AND connection = 'connected'"
-    return db.one(sql, (vm, node)) is not None and not is_detached(db, vm, node)
-
-
 @since(level=3)
-def require_current_own_copy(tx: Tx, row: VmView) -> None:
+def require_current_own_copy(db: Reader | Tx, row: VmView) -> None:
     """Raise SafetyCheckFailed ``replica-needed`` if a VM depends on the copy of its standby node."""
-    if standby := needed_node(tx, row.id):
-        raise needed_copy_error(row.name, nodes.node_name(tx, row.node), nodes.node_name(tx, standby))
+    if standby := needed_node(db, row.id):
+        raise needed_copy_error(row.name, nodes.node_name(db, row.node), nodes.node_name(db, standby))
 
 
 def end_protection(tx: Tx, vm: str) -> None:

@@ -87,7 +87,7 @@ def test_failover_waits_for_quorum_and_a_user_after_loss_of_all_hosts():
         assert cluster.answering(vm) == []
         cluster.witness_is_on = True
         await cluster.run_for(20)
-        assert (cluster.answering(vm), cluster.reasons(vm)[-1]) == ([], "outdated")
+        assert (cluster.answering(vm), cluster.reasons(vm)[-1]) == ([], "standby-booted")
         cluster.run(PromoteReplica(vm=vm))
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 10)
         isolate(cluster.first)

@@ -45,7 +45,10 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...], queue: WorkQueue)
             volumes.update(replicated.pop(domain.id, ()))
     if any(replicated.values()):
         with contextlib.suppress(HostError):  # VMs wait for their disks, and their reconciler reports the reason
-            writable = {replica.vm for replica in await host.replicas.observe() if replica.primary}
+            # No guest starts without an up-to-date copy. One that is paused keeps its disks, and says why it waits.
+            paused = {domain.id for domain in domains.values() if domain.power is PowerState.PAUSED}
+            primaries = [replica for replica in await host.replicas.observe() if replica.primary]
+            writable = {replica.vm for replica in primaries if replica.is_usable or replica.vm in paused}
             volumes |= {path for vm, paths in replicated.items() if vm in writable for path in paths}
     files = {disk.path for vm in vms for disk in vm.disks if not disk.is_replicated}
     unreadable: set[str] = set()

@@ -52,6 +52,10 @@ class FullDisk(msgspec.Struct, frozen=True):
     path: str
 
 
+class RequireCopy(msgspec.Struct, frozen=True):
+    """Report that a guest is paused because no copy of its replicated disks can be used, unless one can by now."""
+
+
 class Expire(msgspec.Struct, frozen=True):
     """Withdraw an old request to shut down or reboot instead of carrying it out."""
 
@@ -112,6 +116,7 @@ Step = (
     | VolumeMissing
     | RequirePool
     | FullDisk
+    | RequireCopy
     | Expire
     | EnsureSeed
     | Define
@@ -317,11 +322,12 @@ def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomai
     """Resume a paused guest. One that a full disk paused is resumed when there is space again. One that was paused by
     hand, or has suspended itself, is resumed by the next request, or when the host shuts down."""
     if domain.reason == "ioerror":
-        if observed.full_pool:
+        is_replicated = any(disk.is_replicated for disk in desired.disks)  # then the other node's copy is enough
+        if observed.full_pool and not is_replicated:
             return (FullDisk(observed.full_pool),)
         if observed.now_ms - observed.resumed_ms < RESUME_INTERVAL_MS:
             return (Wait(message("step.full-again"), observed.resumed_ms + RESUME_INTERVAL_MS),)
-        return (Start("its disks have free space again"),)
+        return (*((RequireCopy(),) if is_replicated else ()), Start("its disks have free space again"))
     if desired.reported_generation >= desired.generation and not observed.host_shuts_down:
         return ()
     if domain.reason in _TRANSIENT_PAUSES:

@@ -49,6 +49,9 @@ class StepExecutor:
         if isinstance(step, plans.RequirePool):
             await self._require_pool(step.directory)
             return
+        if isinstance(step, plans.RequireCopy):
+            await self._require_copy(vm)
+            return
         if isinstance(step, plans.FullDisk):
             detail = phrase(
                 "the VM is paused because {path} is full; it resumes when there is free space", path=step.path
@@ -62,6 +65,17 @@ class StepExecutor:
         except HostError as error:
             detail = phrase("the VM is deleted when its storage pool is back: {reason}", reason=error.cause)
             raise HostError("pool-unavailable", detail) from error
+
+    async def _require_copy(self, vm: DesiredVm) -> None:
+        if not any(
+            replica.vm == vm.id and replica.is_usable for replica in await self._context.host.replicas.observe()
+        ):
+            detail = phrase(
+                "the VM is paused because it reaches no up-to-date copy of its disks; a copy returns by itself when "
+                "its full pool has space, and after another error with: girginosvm drbd recover {name}",
+                name=vm.name,
+            )
+            raise HostError("replica-detached", detail)
 
     async def _create_volume(self, disk: DesiredDisk) -> None:
         volumes = self._context.host.volumes

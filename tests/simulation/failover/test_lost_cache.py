@@ -1,0 +1,68 @@
+"""DRBD acknowledges a flush before the standby node has completed it, so a boot of that host can cost a write."""
+
+from __future__ import annotations
+
+import pytest
+
+from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.ha.commands import PromoteReplica
+from girginosvm.features.ha.queries import ExplainFailover
+from tests.simulation.failover.disk_faults import lose_all_power
+from tests.simulation.failover.faults import check_recovery
+from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
+
+
+async def boot_standby_node_first(cluster):
+    vm = await cluster.create_vm()
+    await cluster.run_for(2)
+    lose_all_power(cluster)
+    await cluster.run_for(1)
+    cluster.second.start()
+    await cluster.run_for(60)
+    assert (cluster.answering(vm), cluster.reasons(vm)[-1]) == ([], "standby-booted")
+    return vm
+
+
+def test_failover_waits_for_a_promotion_after_both_hosts_have_lost_power():
+    async def scenario(cluster):
+        vm = await boot_standby_node_first(cluster)
+        assert "drbd promote" in ExplainFailover(vm=vm).fetch(cluster.engine.reader).decision
+        cluster.acknowledged[vm] -= 1  # the user accepts that
+        cluster.run(PromoteReplica(vm=vm))
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
+        await check_recovery(cluster, vm)
+
+    simulate(scenario)
+
+
+def test_vm_runs_on_its_own_node_with_every_write_when_that_boots_later():
+    async def scenario(cluster):
+        vm = await boot_standby_node_first(cluster)
+        await check_recovery(cluster, vm)
+        assert cluster.answering(vm) == [cluster.first]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("event", ["agent", "boot"])
+def test_standby_node_takes_over_after_a_restart_of_its_agent_or_after_a_boot_and_a_new_connection(event):
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        if event == "boot":
+            cluster.second.lose_power()
+            await cluster.run_for(10)
+            await check_recovery(cluster, vm)
+        cluster.first.lose_power()
+        await cluster.run_for(1)
+        cluster.second.kill("agent")
+        await cluster.run_for(1)
+        cluster.second.start()
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
+
+    simulate(scenario)
+
+
+def test_version_that_trusts_the_copy_after_a_boot_is_caught(monkeypatch):
+    monkeypatch.setattr(ObservedReplica, "known_disk", property(lambda replica: replica.disk))
+    with pytest.raises(BrokenPromise, match="lost writes"):
+        simulate(boot_standby_node_first)

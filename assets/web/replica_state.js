@@ -75,6 +75,13 @@ export function takeoverNode(row) {
   return isUsable && replicaState(row) === "host-failed" ? other.node : "";
 }
 
+/** The standby node to which a VM without a guest can move; empty if it has a guest, or no such node. */
+export function handoverNode(vm) {
+  const row = rowsOf("replicas").get(vm.id);
+  const other = row && otherCopy(row);
+  return other && ["stopped", "crashed", "failed", "starting"].includes(vm.state) ? other.node : "";
+}
+
 /** The address of the replicated VMs on a node. */
 export const replicasOf = (node) => `${to("replicas")}?node=${encodeURIComponent(node)}`;
 

@@ -66,7 +66,7 @@ export function takeOver(vm, row) {
         shape("fault"),
         h("p", {}, h("b", {}, t("takeover.off", values)), ` ${t("takeover.twice")}`),
       ),
-      h("p", { class: "also" }, t("takeover.say", values)),
+      h("p", { class: "also" }, t(vm.desired === "off" ? "takeover.say.off" : "takeover.say", values)),
       wouldRestart(vm) && h("p", { class: "also note" }, t("takeover.automatic", values)),
     ],
     action: () => sendAction(vm, "replicas/promote", {}, "said.takeover"),

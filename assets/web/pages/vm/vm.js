@@ -10,6 +10,7 @@ import { watchFailover } from "../../failover_state.js";
 import { get } from "../../http.js";
 import { t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
+import { handoverNode } from "../../replica_state.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { firewallTab } from "../firewall/vm_firewall.js";
@@ -119,6 +120,7 @@ export function vmDetail(id, visit) {
       vm.disk_gb,
       vm.adopted,
       isOnlyNode(),
+      handoverNode(vm),
       power.migrationOf(vm)?.id,
       longWorkOf(vm)?.id,
     ]);
@@ -303,10 +305,11 @@ function menuItems(vm, isOn, visit) {
   const item = (key, iconName, permission, run, danger = false) =>
     isAllowed(permission) && { text: t(key), icon: iconName, action: () => run(vm), danger };
   const isRunning = vm.state === "running";
+  const canMove = isRunning || handoverNode(vm);
   const hasPower = isOn || vm.desired === "on";
   const groups = [
     [
-      isRunning && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
+      canMove && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
       !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
     ],
     [

@@ -6,6 +6,7 @@ import { isOnUnreachableNode } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
 import { send } from "../../http.js";
 import { t } from "../../i18n.js";
+import { handoverNode } from "../../replica_state.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 
 /** Send a command for a VM, and report it. Throws a Problem. */
@@ -29,9 +30,9 @@ export const path = (vm, verb) => `/v1/vms/${encodeURIComponent(vm.id)}${verb ? 
 
 /**
  * `requestBody(form)`: the body of the request; `flags(form)`: the same as options of the command line; `fields`:
- * further content of the dialog.
+ * further content of the dialog; `text`: its text, if that is not the usual one.
  */
-function confirmAction(vm, key, action, { fields = null, verb, flags = () => "", requestBody = () => ({}) }) {
+function confirmAction(vm, key, action, { fields = null, text, verb, flags = () => "", requestBody = () => ({}) }) {
   confirm({
     equivalent: (form) => ({
       line: `girginosvm vm ${verb} ${vm.ours === false ? vm.id : vm.name}${flags(form)}`,
@@ -41,7 +42,7 @@ function confirmAction(vm, key, action, { fields = null, verb, flags = () => "",
     }),
     title: t(`${key}.title`, { name: vm.name }),
     body: [
-      h("p", {}, t(`${key}.say`, { name: vm.name })),
+      h("p", {}, text ?? t(`${key}.say`, { name: vm.name })),
       isOnUnreachableNode(vm) && h("p", { class: "note" }, t("ask.waits", { node: vm.node })),
       fields,
     ],
@@ -122,8 +123,14 @@ export function targetChoice(vm) {
   };
 }
 
-/** Move a running VM to another node. */
+/** Move a running VM to another node, or a replicated one that is off to its standby node. */
 export function migrate(vm) {
+  const node = handoverNode(vm);
+  if (node) {
+    const text = t("migrate.say.off", { name: vm.name, node });
+    confirmAction(vm, "migrate", () => sendAction(vm, "migrate", {}, "said.migrate"), { text, verb: "migrate" });
+    return;
+  }
   const target = targetChoice(vm);
   confirmAction(vm, "migrate", (form) => sendAction(vm, "migrate", target.requestBody(form), "said.migrate"), {
     ...target,

@@ -16,7 +16,10 @@ from girginosvm.state.schema_changes import SchemaChanges
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
 SINGLE_NODE_FILES = (
+    "bookings.py",
     "channel_process.py",
+    "examine_adopted.py",
+    "file_users.py",
     "evacuation_reconciler.py",
     "handlers.py",
     "host_state.py",

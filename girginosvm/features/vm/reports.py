@@ -84,6 +84,7 @@ class ReportVm(
         generation = self.observed_generation
         if self.state == "gone" and row.deletion:  # an earlier deletion was done; that does not mean the VM was ready
             generation = before.generation if before is not None else 0
+            operations.attribute_events_to_last(tx, self.vm, "vm.destroy")
         tx.execute(
             "INSERT OR REPLACE INTO vm_found VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             (

@@ -312,6 +312,7 @@ INCIDENTS = {
     "cut_power": (5, _cut_power),
     "cut_witness": (2, _cut_witness),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
+    "unmount_pool": (4, lambda c: {"node": c.node(), "pool": c.pool(), "seconds": c.one(0, 0, 1, 25)}),
     "replace_disk": (1, _replace_disk),
     "break_disks": (12, lambda c: {"node": _node_with_copy(c)}),
     "cut_all_power": (4, _cut_all_power),

@@ -24,7 +24,7 @@ from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.space import bytes_on_file_system, with_space
 from girginosvm.features.vm import rows
-from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.capacity import booked_size, require_space
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of, find_observed
 from girginosvm.features.vm.requirements import with_processor, with_requirements
@@ -52,7 +52,7 @@ def placement_request(
     _require_movable(db, row, pool)
     disks = disks_of(db, row.id)
     request = PlacementRequest(
-        memory_bytes=row.memory_bytes,
+        memory_bytes=(booked_size(db, row) if live else row).memory_bytes,
         disk_bytes=sum(disk.size_bytes for disk in disks) + snapshot_bytes(db, row),
         pool=pool or disks[0].pool,
         firmware=row.firmware,
@@ -190,8 +190,8 @@ def start_migration(
         state="copying" if is_handover else "preparing",
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
-        memory_bytes=row.memory_bytes,
-        vcpu=row.vcpu,
+        memory_bytes=booked_size(tx, row).memory_bytes,
+        vcpu=booked_size(tx, row).vcpu,
     )
     names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
     step = message("step.handover" if is_handover else "step.target-prepares", node=names["target"])

@@ -45,6 +45,7 @@ def test_memory_that_a_guest_still_has_stays_booked_on_its_way_through_the_clust
     async def sequence(run):
         await step(run, "ChangeVm", vm="web", memory_mb=512)
         assert await run.do("MigrateVm", vm="web") == ""
+        assert used_mb(run) == [1024, 1024]
         await step(run, "wait", seconds=1)
         assert used_mb(run) == [0, 1024]
         await step(run, "RebootVm", vm="web", force=True)

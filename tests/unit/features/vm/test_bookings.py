@@ -5,9 +5,11 @@ import pytest
 from girginosvm.core.errors import Conflict
 from girginosvm.core.parsing.units import MIB
 from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.migration.start import placement_request
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import RebootVm, StopVm
+from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_plan.commands import AddPlan
 from tests.support.node_records import create_vm
 from tests.unit.features.vm.on_host.test_reconciler import harness, state
@@ -63,6 +65,13 @@ async def test_size_that_the_guest_never_had_is_released(harness, vm):
 async def test_smaller_plan_releases_nothing_before_the_restart(harness, vm):
     harness.run(AddPlan(name="vps-little", vcpu=1, memory_mb=1024))
     assert (await do(harness, ChangeVm(vm=vm, plan="vps-little")), booked(harness)) == ("done", LARGE)
+
+
+async def test_migration_needs_room_for_the_guest_and_a_failover_for_the_vm(harness, vm):
+    await shrink(harness, vm)
+    reader = harness.engine.reader
+    needed = [placement_request(reader, get_vm(reader, vm), live=live).memory_bytes // MIB for live in (True, False)]
+    assert needed == [12288, 1024]
 
 
 async def test_saved_memory_of_a_larger_guest_is_not_loaded(harness, vm):

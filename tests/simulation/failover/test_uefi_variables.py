@@ -157,6 +157,20 @@ def test_vm_that_is_reported_as_off_has_its_last_variables_in_the_log():
     simulate(scenario)
 
 
+def test_vm_that_is_off_moves_to_its_standby_node_and_back_with_its_last_variables():
+    async def scenario(cluster):
+        vm = await create_vm(cluster)
+        for old, variables in ((cluster.first, "entry"), (cluster.second, "entry and key")):
+            await cluster.run_for(3)
+            files(old)[vm] = variables
+            await run(cluster, StopVm(vm=vm, force=True))
+            await run(cluster, MigrateVm(vm=vm))
+            await run(cluster, StartVm(vm=vm))
+            assert (files(cluster.other(old)), files(old)) == ({vm: variables}, {})
+
+    simulate(scenario)
+
+
 def test_change_of_secure_boot_resets_the_variables_in_the_log():
     async def scenario(cluster):
         vm = await create_vm(cluster)

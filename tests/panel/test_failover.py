@@ -71,6 +71,17 @@ def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page:
         daemon.cut(False)
 
 
+@pytest.mark.parametrize(("locale", "text"), [("en-US", "n1 does not have the VM's UEFI"), ("tr-TR", "henüz n1")])
+def test_page_of_vm_says_that_standby_lacks_uefi_variables(open_page: Any, daemon: Any, locale: str, text: str) -> None:
+    warning = message("ha.uefi-missing", standby="n1")
+    row = protection_row(daemon.fake.rows["vms"][ON_N3], "n1", "protected")
+    page = open_page(f"#/machines/{ON_N3}", locale=locale)
+    daemon.put("protections", "vm_uefi", row | {"detail": warning.text, "warnings": [msgspec.to_builtins(warning)]})
+    expect(page.locator(".failover .facts")).to_contain_text(text)
+    daemon.put("protections", "vm_uefi", row)
+    expect(page.locator(".failover .facts")).not_to_contain_text("UEFI")
+
+
 def test_failover_of_vm_is_changed_on_its_page(open_page: Any, daemon: Any) -> None:
     page = open_page(f"#/machines/{ON_N3}")
     for state, action, verb in (

@@ -738,6 +738,7 @@ export default {
   "processor.features": "CPU features",
   "processor.machine-types": "Machine types",
   "replicate.failover-only": "Failover only: accept a processor that allows no live migration",
+  "failover.uefi": "UEFI variables",
   "failover.migration": "Live migration",
   "failover.no-migration": "Not possible: the processor of {standby} differs",
   "retention.title": "Retention",

@@ -738,6 +738,7 @@ export default {
   "processor.features": "İşlemci özellikleri",
   "processor.machine-types": "Makine türleri",
   "replicate.failover-only": "Yalnızca yük devretme: canlı taşımaya uygun olmayan işlemci de kabul edilsin",
+  "failover.uefi": "UEFI değişkenleri",
   "failover.migration": "Canlı taşıma",
   "failover.no-migration": "Yapılamaz: {standby} düğümünün işlemcisi farklı",
   "retention.title": "Saklama süresi",

@@ -4,7 +4,7 @@ import { h, shape } from "../../components/dom.js";
 import { statusKind, statusText } from "../../components/status.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { isUnprotected, protectionOf, protectionState, protectionText, warningOf } from "../../failover_state.js";
-import { number, t, timeOfDay } from "../../i18n.js";
+import { number, t, timeOfDay, translateMessage } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { changeFailover, setPriority } from "./failover_actions.js";
@@ -35,6 +35,7 @@ export function failoverSection(vm) {
   const { standby, priority, failovers, held_until: heldUntil } = protection;
   const [state, buttons] = [protectionState(vm), actionButtons(vm, protection)];
   const cause = warningOf(vm, "ha.degraded") ? ` ${t("protection.degraded", { node: protection.node, standby })}` : "";
+  const uefi = protection.warnings?.find(({ code }) => code.startsWith("ha.uefi-"));
   const decisions = lastDecisions(vm).map((decision) => decisionLine(decision, { showsVm: false }));
   return h(
     "section",
@@ -51,6 +52,7 @@ export function failoverSection(vm) {
       { class: "facts" },
       fact(t("col.standby"), standby && h("a", { class: "link", href: to("nodes", standby) }, standby)),
       fact(t("failover.migration"), warningOf(vm, "ha.no-migration") && t("failover.no-migration", { standby })),
+      fact(t("failover.uefi"), uefi && (translateMessage(uefi) ?? protection.detail)),
       fact(t("col.priority"), number(priority)),
       fact(t("failover.count"), failovers > 0 && t("failover.last-hour", { n: number(failovers) })),
       fact(t("failover.held-until"), heldUntil && timeOfDay(Date.parse(heldUntil))),

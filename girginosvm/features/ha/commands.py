@@ -244,8 +244,8 @@ def _require_separated(tx: Tx, row: Vm, standby: str, *, force: bool) -> None:
 
     The report of an unreachable standby node may be old, so ``force`` overrides that one.
     """
-    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
-    if not tx.one(sql, (row.id, standby)) or (force and nodes.unreachable_name(tx, standby)):
+    connection = tx.value("SELECT connection FROM replica_found WHERE vm = ? AND node = ?", (row.id, standby))
+    if connection != "connected" or (force and nodes.unreachable_name(tx, standby)):
         return
     node = nodes.node_name(tx, row.node)
     raise SafetyCheckFailed(

@@ -33,7 +33,9 @@ def report_vm(engine: Engine, vm: str, state: str = "running", **fields: Any) ->
 def report_copy(engine: Engine, vm: str, node: str, **fields: Any) -> None:
     """Let a node report its copy, by default as connected and up to date."""
     state = {"is_primary": get_vm(engine.reader, vm).node == node, "disk": "up-to-date", "connection": "connected"}
-    engine.run(ReportReplica(vm=vm, node=node, **(state | fields)), node=node)
+    state |= fields
+    state.setdefault("peer_disk", "up-to-date" if state["connection"] == "connected" else "unknown")
+    engine.run(ReportReplica(vm=vm, node=node, **state), node=node)
 
 
 def run_vm(engine: Engine, name: str, *, node: str = FIRST, **fields: Any) -> str:

@@ -21,8 +21,6 @@ _OTHER_COMMANDS: Final = {
     "vm.reboot": "girginosvm vm reboot {name} --force",
     "image.pull": "girginosvm image rm {name}",
 }
-_PARTS_OF_BATCH: Final = """SELECT operation.* FROM batch_result JOIN operation ON operation.id = batch_result.operation
-  WHERE batch = ? AND batch_result.state = 'running' ORDER BY n"""
 
 
 @action(
@@ -47,7 +45,7 @@ class CancelOperation(Command, frozen=True, kw_only=True):
         if row is None:
             raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
         kind, name = row.kind, row.subject_name
-        parts = tx.load(Operation, _PARTS_OF_BATCH, (row.id,)) if row.resource == "batch" else [row]
+        parts = _running_parts(tx, row.id) if row.resource == "batch" else [row]
         if not sum(_cancel(tx, part) for part in parts):
             if row.state != "running":
                 raise Conflict(
@@ -58,6 +56,15 @@ class CancelOperation(Command, frozen=True, kw_only=True):
         subject = row.subject_id.partition("/")[0]
         tx.event("operation.cancelled", row.resource, subject, event_text("operation.cancelled", kind=kind, name=name))
         return {"cancelled": self.operation}
+
+
+def _running_parts(tx: Tx, batch: str) -> list[Operation]:
+    return tx.load(
+        Operation,
+        "SELECT * FROM operation WHERE id IN (SELECT operation FROM batch_result WHERE batch = ?) "
+        "AND state = 'running' ORDER BY id",
+        (batch,),
+    )
 
 
 def _cancel(tx: Tx, row: Operation) -> bool:

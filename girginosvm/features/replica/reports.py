@@ -163,7 +163,9 @@ class ReportKeptCopy(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
-        other = tx.value("SELECT node FROM replica WHERE vm = ? AND node <> ? AND undecided = 1", (self.vm, self.node))
+        other = tx.value(
+            "SELECT node FROM replica WHERE vm = ? AND node <> ? AND undecided = 1 ORDER BY node", (self.vm, self.node)
+        )
         if other is None:
             return {"accepted": False}
         sql = "UPDATE replica SET undecided = 0, keeps = ? WHERE vm = ? AND node = ?"

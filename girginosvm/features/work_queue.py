@@ -103,7 +103,8 @@ class WorkQueue:
             answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
             self._group.create_task(self._get_answer(path, question, answer))
             with contextlib.suppress(TimeoutError):
-                return await asyncio.wait_for(answer, self._patience_s.get(path, MIN_PATIENCE_S))
+                async with asyncio.timeout(self._patience_s.get(path, MIN_PATIENCE_S)):
+                    return await answer
         raise HostError("pool-unreadable", phrase("{path} does not answer", path=path))
 
     async def _get_answer(self, path: str, question: Callable[[], Awaitable[T]], answer: asyncio.Future[T]) -> None:

@@ -80,7 +80,6 @@ REASONS = {
     "self._first_password_path.unlink": "deletes an invalid password; the next start tries again",
     "ImageReconciler(context).remove_leftovers": "a driver method, which has failpoints",
     "identify_pools": "a driver method, which has failpoints",
-    "delete_unused": "driver methods, which have failpoints",
     "context.read": "reads the database, and changes nothing",
     "certificates.load_center_certificate": READS_DATABASE,
     "self._components.node_context.host.close": "closes connections",

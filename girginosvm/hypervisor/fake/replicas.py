@@ -116,6 +116,9 @@ class FakeReplicas:
         spec = self._require(vm)
         self._require_unused(spec)
         with _link(spec).edit() as resource:
+            if resource.copies[spec.node].primary:
+                for peer in resource.peers(spec.node):
+                    peer.flushed = None  # DRBD 9 waits here until the other hosts have completed their flushes
             resource.copies[spec.node].primary = False
 
     async def allow_two_primaries(self, vm: str, *, allowed: bool) -> None:

@@ -44,3 +44,19 @@ def test_protected_vm_stays_on_its_node_after_a_power_failure_of_all_hosts():
         assert run.find_vm("web").node == "h1"
 
     run_sequence(sequence)
+
+
+@pytest.mark.parametrize("seconds", [1, 2])
+def test_stopped_vm_keeps_its_last_write_if_all_hosts_lose_power_after_its_move(seconds):
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await step(run, "ArmHa")
+        await step(run, "wait", seconds=10)
+        await run.do("end_guest", vm="web", reason="shutdown")
+        await run.do("wait", seconds=0.4)
+        assert await run.do("MigrateVm", vm="web") == ""
+        await run.do("wait", seconds=seconds)
+        await step(run, "cut_all_power", first="h2", seconds=5)
+        assert run.find_vm("web").node == "h2"
+
+    run_sequence(sequence)

@@ -21,8 +21,7 @@ class Choices:
     def begin_step(self):
         self.step = []  # its actions so far, each with its fields
         self._recent = set()  # the names of the objects that they concern
-        # The markers of these have been checked, so they may be deleted.
-        self.checked_disks = {disk.id for disk in self.cluster.list("ListDisks")}
+        self.checked_disks = self._run.markers.checked_disks(self.cluster)  # only these may be deleted
 
     def note(self, action, fields):
         self.step.append((action, fields))

@@ -65,7 +65,8 @@ class Cluster:
         return cluster
 
     def node(self, name):
-        return next(node for node in self.nodes if node.name == name)
+        """Lists show the ID in place of the name until a node that has joined sends its first report."""
+        return next(node for node in self.nodes if name in (node.name, node.id))
 
     async def execute(self, command, actor, *, node="", reason=""):
         """Send a command to a node, by default to the witness. Raises its problem."""

@@ -75,6 +75,10 @@ class Markers:
         retained = [(vm, number, markers) for vm, number, markers in released if vm.id not in purged]
         return [f"markers: {text}" for text in (*self._check_vms(cluster), *self._check_retained(cluster, retained))]
 
+    def checked_disks(self, cluster):
+        """The IDs of the retained disks whose markers have been compared. A host that joins may bring others."""
+        return {d.id for d in cluster.list("ListDisks") if (cluster.node(d.node).name, d.path) in self._retained}
+
     def _copy(self, command, fields, vm, clone):
         state = self._snapshot(vm, fields["snapshot"]) if fields.get("snapshot") else self._states[vm.id]
         if command == "CloneVm":

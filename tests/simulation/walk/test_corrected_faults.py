@@ -64,3 +64,17 @@ def test_deletion_that_succeeds_at_the_second_attempt_names_its_user():
         assert (operation.state, event.actor) == ("failed", operation.actor)
 
     run_sequence(sequence)
+
+
+def test_retained_disk_is_forgotten_before_its_node_has_reported_after_a_join():
+    async def sequence(run):
+        await run.do("set_up_host")
+        await step(run, "upload_image", node="h3", name="other")
+        await step(run, "CreateVm", name="db", image="other")
+        await step(run, "DestroyVm", vm="db", force=True)
+        await run.do("join_host")
+        (disk,) = run.cluster.list("ListDisks")
+        await step(run, "ForgetDisk", disk=disk.id)
+        assert run.cluster.list("ListDisks") == []
+
+    run_sequence(sequence)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha import legacy
@@ -23,6 +24,9 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
+
+# A pool that has a size and a problem, such as a thin pool that is nearly full, only takes no new disks.
+_UNAVAILABLE_POOL: Final = "SELECT problem FROM pool_found WHERE pool = ? AND node = ? AND capacity_bytes = 0"
 
 
 class _Node(Record, frozen=True, kw_only=True):
@@ -94,8 +98,7 @@ def _check_needs(db: Reader | Tx, vm: Vm, standby: str) -> Iterator[PlacementMes
         offer = pinnings.offers(db, demand, vm.id).get(standby)
         yield offer if isinstance(offer, PlacementMessage) else None
     for pool in sorted({disk.pool for disk in disks_of(db, vm.id)}):
-        capacity = storage.pool_capacity(db, pool)
-        if (space := capacity.nodes.get(standby)) and space.problem:
-            yield PlacementMessage("pool-faulty", {"pool": capacity.name, "why": space.problem})
+        if problem := db.value(_UNAVAILABLE_POOL, (pool, standby)):
+            yield PlacementMessage("pool-faulty", {"pool": storage.get_pool(db, pool).name, "why": problem})
     members = group_members_by_node(db, vm.project, vm.anti_affinity, without_vm=vm.id).get(standby, GroupMembers())
     yield group_conflict(vm.anti_affinity, members, required=not vm.anti_affinity_soft)

@@ -35,7 +35,7 @@ def break_network(engine, name="default"):
 
 
 def break_pool(engine):
-    add_pool(engine, SECOND, problem="not mounted")
+    add_pool(engine, SECOND, free_gb=0, problem="not mounted")
 
 
 def take_memory(engine):
@@ -109,6 +109,12 @@ def test_held_vm_fails_over_when_the_obstacle_is_gone(engine, vm):
 def test_full_pool_is_no_obstacle_since_the_copy_has_its_space(engine, vm):
     add_pool(engine, SECOND, free_gb=0)
     assert obstacles(engine, vm) == []
+
+
+def test_pool_that_only_takes_no_new_disks_does_not_hold_the_failover(engine, vm):
+    add_pool(engine, SECOND, problem="the metadata of thin pool vg/thin is nearly full")
+    assert obstacles(engine, vm) == []
+    assert decide(engine, vm) == "failover"
 
 
 def test_network_of_second_interface_counts(engine, vm):

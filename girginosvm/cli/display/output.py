@@ -181,6 +181,7 @@ def format_cell(name: str, value: Any) -> str:
     if isinstance(value, (list, tuple)):
         return ", ".join(format_cell("", item) for item in value)
     if isinstance(value, dict):
+        value = _drop_message_parts(value)
         if {"code", "detail"} <= value.keys() <= {"family", "code", "detail", "hint"}:  # an error
             return escape_control_characters("; ".join(filter(None, (value["detail"], value.get("hint")))))
         return escape_control_characters(

@@ -185,6 +185,13 @@ def test_error_in_table_is_its_detail() -> None:
     assert "problem" in output.COLUMNS["operation list"]
 
 
+def test_error_in_table_lacks_code_and_values_of_its_texts() -> None:
+    out, said = io.StringIO(), {"code": "cancelled by {user}", "values": {"user": "root"}}
+    problem = {"code": "cancelled", "detail": "cancelled by root", "detail_said": said, "hint_said": None}
+    output.write({"items": [{"problem": problem}]}, "table", out, columns=["problem"])
+    assert out.getvalue().splitlines() == ["PROBLEM", "cancelled by root"]
+
+
 def test_deletion_is_named_like_its_command_in_tables() -> None:
     rows = {"items": [{"kind": "vm.destroy"}]}
     assert format_output(rows, "table", columns=("kind",)) == "KIND\nvm.delete\n"

@@ -83,6 +83,17 @@ def test_vm_moves_without_missing_a_write(vm: CountingVm) -> None:
 
 
 @pytest.mark.soak
+def test_stopped_vm_moves_and_starts_there_with_its_last_write(vm: CountingVm) -> None:
+    source, target = vm.node, vm.standby
+    vm.cluster.run(f"/v1/vms/{vm.id}/stop", force=True)
+    last = vm.counts(source)[-1]
+    vm.cluster.run(f"/v1/vms/{vm.id}/migrate")
+    assert (vm.node, source.qemu_pids(), target.qemu_pids()) == (target, [], [])
+    vm.cluster.run(f"/v1/vms/{vm.id}/start")
+    assert vm.wait_for_write(target)[0] > last
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("stage", ["requested", "two-primaries", "two-processes"])
 def test_link_that_fails_during_migration_leaves_one_vm_with_its_writes(vm: CountingVm, stage: str) -> None:
     cluster, source, target = vm.cluster, vm.node, vm.standby

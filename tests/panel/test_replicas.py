@@ -114,6 +114,28 @@ def test_vm_of_failed_host_runs_elsewhere_once_its_name_is_typed(open_page: Any,
     assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N3}/replicas/promote", {})
 
 
+@pytest.mark.parametrize(("width", "scheme", "locale"), LOOKS)
+def test_stopped_vm_is_moved_to_its_standby_node(
+    open_page: Any, daemon: Any, width: int, scheme: str, locale: str
+) -> None:
+    replicate(daemon, ON_N1, "n2")
+    before = daemon.fake.rows["vms"][ON_N1]
+    before = {key: before[key] for key in ("state", "desired")}
+    daemon.change(ON_N1, state="stopped", desired="off")
+    try:
+        page = open_page(f"#/machines/{ON_N1}", width=width, scheme=scheme, locale=locale)
+        page.locator("#detail [aria-haspopup='menu']").first.click()
+        page.get_by_role("menuitem", name=re.compile("another node|Başka düğüme")).click()
+        dialog = page.get_by_role("alertdialog")
+        expect(dialog).to_contain_text(re.compile("moves to n2|n2 düğümüne taşınır"))
+        assert check(page, f"replicas-handover-dialog-{width}-{scheme}-{locale}") == []
+        dialog.get_by_role("button", name=re.compile("^Move |taşı$")).click()
+        expect(dialog).to_have_count(0)
+        assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N1}/migrate", {})
+    finally:
+        daemon.change(ON_N1, **before)
+
+
 def test_node_without_quorum_does_not_offer_to_run_vms_of_others(open_page: Any, daemon: Any) -> None:
     """It reaches no other node, so theirs may well be running."""
     replicate(daemon, ON_N3, "n1")

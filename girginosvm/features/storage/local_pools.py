@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from functools import partial
+from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_types import PoolHistory
@@ -11,6 +13,8 @@ from girginosvm.features.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
+# A pool on a server that does not answer delays the start of the agent by this time.
+_IDENTIFY_TIMEOUT_S: Final = 10.0
 # The disks that have been created on a node, with their pools.
 _CREATED_DISKS = """
 SELECT pool, path FROM vm JOIN vm_disk ON vm_disk.vm = vm.id JOIN vm_found f ON f.vm = vm.id
@@ -63,5 +67,6 @@ async def identify_pools(context: NodeContext) -> None:
     upgrade the host has no record of them yet."""
     for pool, history in await context.read(partial(load_pools, context=context)):
         if history.was_reported or history.disks:
-            with contextlib.suppress(HostError):  # the reconciler reports it
-                await context.host.volumes.ensure_pool(context.host_path(pool.path), history)
+            with contextlib.suppress(HostError, TimeoutError):  # the reconciler reports it
+                async with asyncio.timeout(_IDENTIFY_TIMEOUT_S):
+                    await context.host.volumes.ensure_pool(context.host_path(pool.path), history)

@@ -9,6 +9,7 @@ from girginosvm.features import work_queue
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.schedule.commands import AddSchedule, RunSchedule
 from girginosvm.features.schedule.reconciler import ScheduleReconciler
+from girginosvm.features.storage import local_pools
 from girginosvm.features.storage.commands import AddPool, DeleteDisk, ImportDisk
 from girginosvm.features.storage.reconciler import StorageReconciler
 from girginosvm.features.vm.on_host import load_desired
@@ -88,6 +89,24 @@ async def test_pool_that_hangs_is_reported_and_so_are_later_ones(impatient, node
     sql = "SELECT 1 FROM pool_found WHERE pool = ? AND problem LIKE ?"
     async with node.run_reconcilers(StorageReconciler(node.context)):
         await node.wait_for(lambda: node.row(sql, dead, "%does not answer") and node.row(sql, later, ""), "the reports")
+
+
+async def test_agent_starts_although_a_pool_hangs(node, monkeypatch):
+    monkeypatch.setattr(local_pools, "_IDENTIFY_TIMEOUT_S", 0.1)
+    for name in ("dead", "later"):
+        node.run(AddPool(name=name, path=f"/srv/{name}"))
+    async with node.run_reconcilers(StorageReconciler(node.context)):
+        await node.wait_for(lambda: len(node.engine.rows("SELECT 1 FROM pool_found")) == 3, "the reports")
+    asked = []
+
+    async def ensure_pool(path, history):
+        asked.append(path.rpartition("/")[2])
+        if path.endswith("dead"):
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr(node.host.volumes, "ensure_pool", ensure_pool)
+    await asyncio.wait_for(local_pools.identify_pools(node.context), 10)
+    assert asked[-2:] == ["dead", "later"]
 
 
 async def test_deletion_of_a_disk_that_hangs_does_not_stop_another_one(node, monkeypatch):

@@ -58,9 +58,11 @@ def cluster_network_name(db: Reader | Tx, name: str, kind: str, bridge: str, cid
 def _has_moved_on(db: Reader | Tx, vm: str, lost_id: str) -> bool:
     """Whether the cluster has a returning node's VM on another node, after a failover or a migration that it missed.
 
-    The VM stays there, and what the returning node has of it is listed as an unmanaged VM.
+    The VM stays there, and what the returning node has of it is listed as an unmanaged VM. A host that replaces no
+    lost node may itself be an unreachable one under a new name, so the VMs of those nodes have not moved on.
     """
-    return db.one("SELECT 1 FROM vm WHERE id = ? AND node <> ?", (vm, lost_id)) is not None
+    sql = "SELECT 1 FROM vm WHERE id = ?1 AND node <> ?2 AND (?2 <> '' OR node NOT IN (SELECT node FROM node_away))"
+    return db.one(sql, (vm, lost_id)) is not None
 
 
 @since(level=3, before=legacy.never)

@@ -11,6 +11,7 @@ from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.join.conflicts import find_conflicts
 from girginosvm.features.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
 from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.features.vm.desired_state import ImportedDisk
 from girginosvm.features.vm.queries import ListVms
@@ -41,6 +42,14 @@ def test_same_disk_outside_pools_is_conflict(adopted: Engine) -> None:
     assert conflicts(adopted, NodeInventory(vms=(vm,))) == [
         f"VM web has the disk {DISK.path}, and so has VM shop of the cluster"
     ]
+
+
+def test_vm_of_an_unreachable_node_is_conflict_for_a_host_with_another_name(adopted: Engine) -> None:
+    """The host may be that node. Its guest would be left running, and `drbd promote` would start a second one."""
+    inventory = NodeInventory(vms=(ImportedVm(VM_ID, "shop", "default"),))
+    assert conflicts(adopted, inventory) == []
+    adopted.run(ReportReachability(node=NODE, away=True), node="leader")
+    assert "shop" in " ".join(conflicts(adopted, inventory))
 
 
 def test_import_of_vm_with_disk_of_another_vm_is_refused(adopted: Engine) -> None:

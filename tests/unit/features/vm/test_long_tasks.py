@@ -17,7 +17,7 @@ from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.on_host.task_executor import MAX_ATTEMPTS
+from girginosvm.features.vm.on_host.task_executor import MAX_ATTEMPTS, TaskContext
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from tests.unit.features.vm.on_host.test_reconciler import LONG_MS, events_of, finished_state, harness, running, state
 
@@ -271,3 +271,16 @@ async def test_volume_that_cannot_be_removed_is_deleted_later_and_its_path_is_no
     leftover = harness.row("SELECT path FROM disk_kept WHERE deleting = 1")
     assert await do(harness, AddDisk(vm=vm, size_gb=1)) == "done"
     assert leftover["path"] not in [row["path"] for row in harness.engine.rows("SELECT path FROM vm_disk")]
+
+
+async def test_new_disk_of_a_successful_task_is_no_leftover(harness, monkeypatch):
+    vm, reload = await started_vm(harness), TaskContext.reload
+
+    async def fail_after_the_work(work):
+        if power(harness, vm) == "stopped":
+            raise OSError("the database cannot be read")
+        await reload(work)
+
+    monkeypatch.setattr(TaskContext, "reload", fail_after_the_work)
+    assert await do(harness, RebuildVm(vm=vm, confirm=True)) == "done"
+    assert harness.row("SELECT 1 FROM disk_kept JOIN vm_disk USING (path)") is None

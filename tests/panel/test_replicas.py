@@ -129,9 +129,10 @@ def test_stopped_vm_is_moved_to_its_standby_node(
         dialog = page.get_by_role("alertdialog")
         expect(dialog).to_contain_text(re.compile("moves to n2|n2 düğümüne taşınır"))
         assert check(page, f"replicas-handover-dialog-{width}-{scheme}-{locale}") == []
-        dialog.get_by_role("button", name=re.compile("^Move |taşı$")).click()
+        with page.expect_request(f"**/v1/vms/{ON_N1}/migrate") as request:
+            dialog.get_by_role("button", name=re.compile("^Move |taşı$")).click()
+        assert (request.value.method, request.value.post_data_json) == ("POST", {})
         expect(dialog).to_have_count(0)
-        assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N1}/migrate", {})
     finally:
         daemon.change(ON_N1, **before)
 

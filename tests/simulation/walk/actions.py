@@ -116,6 +116,9 @@ def _confirm_firewall(c):
 
 def _migrate_vm(c):
     vm = c.suitable_vm(is_own, lambda c, vm: runs(c, vm) or is_replicated(c, vm))
+    pools = [pool.name for pool in c.cluster.list("ListPools") if pool.name != vm.disks[0].pool]
+    if pools and is_plain(c, vm) and c.chance(0.3):
+        return {"vm": vm.name, "pool": c.one(*pools)}
     other = {"target": c.node()}
     return {"vm": vm.name} | c.one({}, {}, other, {"pool": c.pool()}, other | {"pool": c.pool()})
 
@@ -198,6 +201,12 @@ def _cut_power(c):
     return {"node": c.one(*replicated, c.node()), "seconds": c.one(1, 8, 8, 45)}
 
 
+def _cause_failover(c):
+    if not all(node.is_on for node in c.cluster.nodes):
+        raise NoChoice
+    return {"vm": c.item("ListProtections", lambda each: each.state == "protected").vm}
+
+
 def _replace_disk(c):
     node, pool = c.node(), c.pool()
     host = c.cluster.node(node).host
@@ -267,7 +276,7 @@ COMMANDS = {
         15,
         lambda c: {"vm": _running_operation(c, "vm.migrate", "vm.move-disks", "vm.replicate").subject_name},
     ),
-    "PrepareVm": (4, _of_vm(is_plain)),
+    "PrepareVm": (4, _of_vm(is_plain, lambda c, vm: not vm.tpm)),
     "UnprepareVm": (2, lambda c: {"vm": c.vm(lambda vm: is_replicated(c, vm)).name}),
     "PromoteReplica": (100, _promote_replica),
     "RecoverReplicas": (0.5, _nothing),
@@ -310,6 +319,7 @@ INCIDENTS = {
     "crash_agent_after": (12, _driver_call),
     "fail_driver": (12, _driver_call),
     "cut_power": (5, _cut_power),
+    "cause_failover": (4, _cause_failover),
     "cut_witness": (2, _cut_witness),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
     "unmount_pool": (4, lambda c: {"node": c.node(), "pool": c.pool(), "seconds": c.one(0, 0, 1, 25)}),

@@ -42,6 +42,11 @@ async def cut_power(run, node, seconds):
     await asyncio.sleep(seconds)
 
 
+async def cause_failover(run, vm):
+    """Switch the host of a protected VM off for longer than a failover takes."""
+    await cut_power(run, run.find_vm(vm).node, seconds=45)
+
+
 async def cut_witness(run, seconds):
     """Switch the witness off until the end of the step, or until a host fails, and wait."""
     await run.cluster.cut_witness()

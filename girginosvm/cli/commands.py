@@ -177,9 +177,10 @@ class Invocation:
         return self.fill_path(str(self.command["path"]))
 
     def fill_path(self, template: str) -> str:
-        """Replace the path fields of the command in a URL path."""
-        for name in self._path_fields:
-            template = template.replace(f"{{{name}}}", quote(str(self.values[name]), safe=""))
+        """Replace the fields of the command in a URL path."""
+        for name, value in self.values.items():
+            if f"{{{name}}}" in template:
+                template = template.replace(f"{{{name}}}", quote(str(value), safe=""))
         return template
 
     @property

@@ -378,7 +378,7 @@ export default {
   "says.event.center.certificate.removed": "merkezler yeniden kümenin CA'sının sertifikalarını kullanıyor",
   "says.event.installation.done": "girginosvm {address} sunucusuna SSH ile kuruldu; düğümün adı {name}",
   "says.event.installation.failed": "girginosvm {address} sunucusuna SSH ile kurulamadı: {why}",
-  "says.event.pool.accept-asked": "{name} depolama havuzunun değiştirilen diski kabul edildi",
+  "says.event.pool.accept-asked": "{name} depolama havuzunun {node} üzerinde değiştirilen diski kabul edildi",
   "says.event.pool.added": "{name} depolama havuzu oluşturuldu: {path}",
   "says.event.pool.removed": "{name} depolama havuzu kaldırıldı; dizini ya da birim grubu silinmedi",
   "says.event.plan.added": "{name} planı eklendi",

@@ -10,6 +10,11 @@ import msgspec
 POOL_AWAY_CODES: Final = frozenset({"pool-unavailable", "pool-unreadable", "volume-group-missing"})
 
 
+def accept_command(pool: str = "POOL", node: str = "NODE") -> str:
+    """Return the command line that accepts the replaced disk of a pool. A driver knows neither name."""
+    return f"girginosvm storage pool accept {pool} --node {node}"
+
+
 class PoolHistory(msgspec.Struct, frozen=True, kw_only=True):
     """What the database knows about a pool on this node.
 

@@ -34,9 +34,9 @@ _OTHER_COMMANDS: Final = {
     levels=(3,),
 )
 class CancelOperation(Command, frozen=True, kw_only=True):
-    """For a clone, a new disk, a rebuild, a snapshot, a migration, and a batch of those. The node stops the work and
-    removes what it has made; the operation then fails, and the VM is as before. Work that is nearly complete is
-    finished instead."""
+    """For a clone, a new disk, a rebuild, a snapshot, a migration, `ha prepare`, `ha unprepare`, and a batch of those.
+    The node stops the work and removes what it has made; the operation then fails, and the VM is as before. Work that
+    is nearly complete is finished instead."""
 
     operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
 

@@ -292,7 +292,8 @@ def _state_of_copy(tx: Tx, vm: str, node: str) -> str:
 class RecoverReplicas(Command, frozen=True, kw_only=True):
     """Run it after the repair of a disk whose copy DRBD has detached. Nodes connect by themselves after a failure or a
     reboot. Only if both copies were written separately (a split brain), you have to decide which one is overwritten;
-    `drbd status` shows what each of them has."""
+    `drbd status` shows what each of them has. Copies that are connected and up to date stay as they are. The answer is
+    the number of replicated VMs whose nodes were asked; `drbd status` shows the result."""
 
     vm: Annotated[str, field("VM; empty: all.", resource="vm", max_length=127)] = ""
     discard: Annotated[
@@ -301,7 +302,11 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
     ] = ""
     force: Annotated[
         bool,
-        field("Let a stopped VM use its own copy, although that has had an error. Its later writes are lost.", since=2),
+        field(
+            "If the VM's own copy has had an error, use it all the same: the VM must be stopped, and its later writes "
+            "are lost. No effect otherwise.",
+            since=2,
+        ),
     ] = False
 
     def apply(self, tx: Tx) -> dict[str, int]:

@@ -84,5 +84,8 @@ async def _require_present_disks(context: NodeContext, vm: str) -> None:
         if disk.is_replicated:
             continue
         if disk.path not in {volume.path for volume in await context.host.volumes.observe(disk.pool)}:
-            detail = phrase("the disk {path} is missing; the VM cannot start until it is back", path=disk.path)
+            detail = phrase(
+                "the disk {path} is missing, or its storage pool is not mounted; the VM cannot start until it is back",
+                path=disk.path,
+            )
             raise HostError("volume-lost", detail)

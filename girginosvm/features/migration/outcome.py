@@ -18,6 +18,7 @@ from girginosvm.state.reader import Reader
 
 _RETRY_S: Final = 0.5
 CANCELLED: Final = HostError("migration-cancelled", phrase("the migration was cancelled"))
+_COPY_CANCELLED: Final = HostError("migration-cancelled", phrase("the copying of the disks was cancelled"))
 TARGET_REMOVED: Final = HostError("node-removed", phrase("the target was removed from the cluster"))
 
 
@@ -72,6 +73,8 @@ async def propose_until_known(
 
 async def end_migration(context: NodeContext, row: Migration, problem: Problem) -> None:
     """Record in the log that a migration has failed with ``problem``, so that the VM stays where it is."""
+    if problem.code == CANCELLED.code and row.source == row.target:  # `ha prepare`, or a move to another pool
+        problem = _COPY_CANCELLED
     context.log.warning("migration.ended", vm=row.vm, code=problem.code, detail=problem.detail)
     report = EndMigration(
         vm=row.vm,

@@ -233,7 +233,7 @@ def cancel_for_power_off(tx: Tx, vm: str) -> None:
         Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (vm,)
     )
     if migration is not None:
-        problem = phrase("the migration was cancelled, because the VM is powered off")
+        problem = phrase("cancelled, because the VM was stopped or deleted with --force")
         fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
 
 

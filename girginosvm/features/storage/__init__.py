@@ -30,6 +30,7 @@ MANIFEST: Final = Feature(
         commands.AddPool,
         commands.RemovePool,
         commands.ReportPool,
+        acceptance.PreviewAcceptance,
         acceptance.AcceptPool,
         acceptance.ReportAcceptance,
     ),
@@ -57,7 +58,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     event_messages={
         "disk.delete-asked": "deletion of {name} was requested",
-        "pool.accept-asked": "the replaced disk of storage pool {name} was accepted",
+        "pool.accept-asked": "the replaced disk of storage pool {name} on {node} was accepted",
         "pool.added": "storage pool {name} was created at {path}",
         "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
         "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",

@@ -1,15 +1,58 @@
 """These commands let a node use a storage pool again whose disk was replaced."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
-from girginosvm.core.action import Command, action
+from girginosvm.core.action import Command, Query, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.storage.responses import AcceptancePreview, DiskAtRisk
 from girginosvm.features.storage.service import get_pool
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+
+# The disks that a node has in the pools at a path.
+_DISKS: Final = """
+SELECT d.vm, d.kind, d.path FROM (
+  SELECT vm.name AS vm, 'disk' AS kind, path, pool FROM vm JOIN vm_disk ON vm_disk.vm = vm.id
+    WHERE node = ?1 AND path NOT LIKE '/dev/drbd%'
+  UNION SELECT name, 'copy', backing, pool FROM replica JOIN replica_disk USING (vm) JOIN replica_set USING (vm)
+    WHERE node = ?1
+  UNION SELECT vm_name, 'retained', path, pool FROM disk_kept WHERE node = ?1
+) d JOIN pool ON pool.id = d.pool WHERE pool.path = ?2 ORDER BY d.vm, d.path"""
+
+
+def _require_problem(db: Reader | Tx, pool_id: str, node_id: str) -> None:
+    pool, node = get_pool(db, pool_id), nodes.get_node(db, node_id)
+    if not db.value("SELECT problem FROM pool_found WHERE pool = ? AND node = ?", (pool.id, node.id)):
+        detail = phrase("storage pool {pool} has no problem on node {node}", pool=pool.name, node=node.name)
+        raise Conflict("pool-healthy", detail, hint="girginosvm storage pool list")
+
+
+@action(
+    "GET /v1/pools/{pool}/nodes/{node}/acceptance",
+    permission="pool.read",
+    summary="Show which disks may be lost if a node accepts the replaced disk of a storage pool",
+    response=AcceptancePreview,
+)
+class PreviewAcceptance(Query, frozen=True, kw_only=True):
+    """Changes nothing. `storage pool accept --dry-run` shows this."""
+
+    pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
+    node: Annotated[NameOrId, field("Node on which the disk was replaced.", resource="node")]
+
+    def fetch(self, reader: Reader) -> AcceptancePreview:
+        pool, node, refused = get_pool(reader, self.pool), nodes.get_node(reader, self.node), ""
+        try:
+            _require_problem(reader, pool.id, node.id)
+        except Conflict as error:
+            refused = f"{error.detail} ({error.code})"
+        rows = reader.all(_DISKS, (node.id, pool.path))
+        disks = [DiskAtRisk(vm=row["vm"], kind=row["kind"], path=row["path"]) for row in rows]
+        return AcceptancePreview(name=pool.name, node=node.name, lost_unless_on_new_disk=disks, refused=refused)
 
 
 @action(
@@ -22,6 +65,7 @@ from girginosvm.state.tx import Tx
     status=202,
     levels=(3,),
     destructive=True,
+    preview_path="/v1/pools/{pool}/nodes/{node}/acceptance",
     examples=("girginosvm storage pool accept fast --node node2",),
 )
 class AcceptPool(Command, frozen=True, kw_only=True):
@@ -39,15 +83,15 @@ class AcceptPool(Command, frozen=True, kw_only=True):
                 "cannot accept storage pool {pool} now: node {node} is unreachable", pool=pool.name, node=node.name
             )
             raise Conflict("node-unheard", detail)
-        if not tx.value("SELECT problem FROM pool_found WHERE pool = ? AND node = ?", (pool.id, node.id)):
-            detail = phrase("storage pool {pool} has no problem on node {node}", pool=pool.name, node=node.name)
-            raise Conflict("pool-healthy", detail, hint="girginosvm storage pool list")
+        _require_problem(tx, pool.id, node.id)
         replaced = phrase("replaced by a newer request: {kind}", kind="pool.accept")
         operations.overtake(tx, pool.id, replaced.text, replaced)
         tx.execute("INSERT OR REPLACE INTO pool_acceptance VALUES (?, ?, ?)", (pool.id, node.id, tx.index))
         operation = operations.start(
             tx, kind="pool.accept", resource="pool", subject_id=pool.id, name=pool.name, node=node.id, generation=1
         )
+        text = event_text("pool.accept-asked", name=pool.name, node=node.name)
+        tx.event("pool.accept-asked", "pool", pool.id, text)
         return {"pool": pool.id, "node": node.name, "operation": operation}
 
 

@@ -30,6 +30,7 @@ class LocalPool(Record, frozen=True, kw_only=True):
     """
 
     id: str
+    name: str
     path: str
     capacity_bytes: int | None
     free_bytes: int | None
@@ -44,7 +45,7 @@ def load_pools(reader: Reader, context: NodeContext) -> list[tuple[LocalPool, Po
     """Return all pools, oldest first, each with the history of its path, which pools may share."""
     pools = reader.load(
         LocalPool,
-        "SELECT f.*, pool.id, pool.path, a.created_index AS acceptance FROM pool "
+        "SELECT f.*, pool.id, pool.name, pool.path, a.created_index AS acceptance FROM pool "
         "LEFT JOIN pool_found f ON f.pool = pool.id AND f.node = ?1 "
         "LEFT JOIN pool_acceptance a ON a.pool = pool.id AND a.node = ?1 ORDER BY pool.created_index, pool.id",
         (context.node,),

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
-from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory
+from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory, accept_command
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
@@ -19,7 +19,7 @@ from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.bookings import Bookings, load_bookings
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.storage.local_pools import LocalPool, load_pools
-from girginosvm.features.storage.records import RetainedDisk
+from girginosvm.features.storage.records import RetainedDisk, find_pool
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -135,14 +135,21 @@ class StorageReconciler:
                 if error.code in POOL_AWAY_CODES and not await self._context.read(partial(_is_awaited, disk=row.id)):
                     raise
                 problem = error
+        detail = problem.detail if problem else ""
+        if detail and (pool := await self._context.read(lambda reader: find_pool(reader, row.pool))):
+            detail = self._with_names(detail, pool.name)
         await self._context.propose(
             ReportDisk(
                 disk=row.id,
                 node=self._context.node,
                 problem_code=problem.code if problem else "",
-                problem=problem.detail[:1000] if problem else "",
+                problem=detail[:1000],
             )
         )
+
+    def _with_names(self, problem: str, pool: str) -> str:
+        """Put the names of a pool and of this node into the command that a driver's problem recommends."""
+        return problem.replace(accept_command(), accept_command(pool, self._context.node_name))
 
     async def _observe(
         self, pool: LocalPool, history: PoolHistory, bookings: Bookings | None, queue: WorkQueue
@@ -173,7 +180,7 @@ class StorageReconciler:
             capacity_bytes=facts.capacity_bytes,
             free_bytes=facts.free_bytes,
             allocated_bytes=allocated,
-            problem=facts.problem[:500],
+            problem=self._with_names(facts.problem, pool.name)[:500],
             problem_code=code,
             filesystem=facts.filesystem,
         )

@@ -47,6 +47,23 @@ class Pools(msgspec.Struct, frozen=True):
     applied_index: int
 
 
+class DiskAtRisk(msgspec.Struct, frozen=True, kw_only=True):
+    """A disk in a storage pool. ``kind``: disk, copy (of a replicated disk) or retained."""
+
+    vm: str
+    kind: str
+    path: str
+
+
+class AcceptancePreview(msgspec.Struct, frozen=True, kw_only=True):
+    """What `storage pool accept` would affect on a node. ``refused``: set if the pool has no problem there."""
+
+    name: str
+    node: str
+    lost_unless_on_new_disk: list[DiskAtRisk]
+    refused: str
+
+
 class RetainedDisk(msgspec.Struct, frozen=True, kw_only=True):
     """A disk that was kept when its VM was deleted. ``image``: the image that it is a linked clone of. ``node``: where
     its file is, at ``path``. ``state``: retained or deleting. ``problem``: that of its pool on that node, for which a

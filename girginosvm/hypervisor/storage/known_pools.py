@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import lvm_names, lvm_pool
-from girginosvm.core.host.pool_types import PoolHistory
+from girginosvm.core.host.pool_types import PoolHistory, accept_command
 from girginosvm.hypervisor.storage import lvm
 
 # Recorded in place of a marker: the host has used the pool with an earlier release, and has not seen it since.
@@ -113,5 +113,5 @@ def _unavailable(place: str, found: str | None) -> HostError:
         reason = f"{place} is not mounted, or has been emptied; mount it"
     else:
         reason = f"{place} is not the file system that this node has used; mount that one"
-    advice = "if the disk was replaced, run: girginosvm storage pool accept POOL --node NODE"
+    advice = f"if the disk was replaced, run: {accept_command()}"
     return HostError("pool-unavailable", f"{reason}, or, {advice}")

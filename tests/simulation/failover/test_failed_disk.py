@@ -306,3 +306,19 @@ def test_migration_during_which_the_own_disk_fails_never_discards_the_other_copy
         await check_recovery(cluster, vm)
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize("fields", [{"force": True}, {"discard": SECOND}, {"force": True, "discard": SECOND}])
+def test_recovery_leaves_healthy_copies_as_they_are(fields):
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.run(RecoverReplicas(vm=vm, **fields))
+        await cluster.run_for(10)
+        assert disks(cluster, vm) == ["up-to-date", "up-to-date"]
+        assert (
+            cluster.value("SELECT forced FROM replica_set"),
+            cluster.value("SELECT protected FROM replica_set"),
+        ) == ("", 1)
+        await check_writes(cluster, vm)
+
+    simulate(scenario)

@@ -116,6 +116,7 @@ def test_only_a_forced_stop_ends_a_copy_that_hangs(fields, copy):
             assert await run.do("StopVm", vm="web") == "vm-migrating"
             await step(run, "StopVm", vm="web", force=True)
             assert (guests(run), last_move(run).problem.code) == ([], "migration-cancelled")
+            assert last_move(run).problem.detail.endswith("stopped or deleted with --force")
         await step(run, "StartVm", vm="web")
         assert guests(run) == ["h1"]
 
@@ -333,5 +334,20 @@ def test_evacuation_passes_vms_whose_migration_is_refused_although_a_node_has_ro
             await run.do("BeginMaintenance", node="h1")
             await until(run, lambda: run.find_vm("web").node == "h2")
         await until(run, lambda: {vm.node for vm in run.cluster.vms()} == {"h2"}, 120)
+
+    run_sequence(sequence)
+
+
+def test_cancelled_replication_is_not_called_a_migration():
+    async def sequence(run):
+        with held(run, "h1", "migrations.copy_disks") as calls:
+            await run.do("PrepareVm", vm="web")
+            await until(run, lambda: calls)
+            (operation,) = run.cluster.list("ListOperations", filter="kind=vm.replicate")
+            assert await run.do("CancelOperation", operation=operation.id) == ""
+            await run.do("wait", seconds=10)
+        await run.settle()
+        (operation,) = run.cluster.list("ListOperations", filter="kind=vm.replicate")
+        assert operation.problem.detail == "the copying of the disks was cancelled"
 
     run_sequence(sequence)

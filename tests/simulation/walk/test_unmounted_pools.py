@@ -95,8 +95,17 @@ def test_replaced_disk_is_used_once_it_is_accepted(place):
         await run.do("DestroyVm", vm="db", purge=True)
         await run.do("wait", seconds=100)
         assert run.find_vm("db")
-        assert report(run).problem
+        assert report(run).problem.endswith("girginosvm storage pool accept data --node h1")
+        ids = {"pool": run.cluster.list("ListPools", filter="name=data")[0].id, "node": run.cluster.node("h1").id}
+        preview = run.cluster.query("PreviewAcceptance", **ids)
+        assert ([(disk.vm, disk.kind) for disk in preview.lost_unless_on_new_disk], preview.refused) == (
+            [("db", "disk")],
+            "",
+        )
         await step(run, "AcceptPool", pool="data", node="h1")
+        assert run.cluster.query("PreviewAcceptance", **ids).refused.endswith("(pool-healthy)")
+        (event,) = run.cluster.list("ListEvents", filter="kind=pool.accept-asked")
+        assert event.text == "the replaced disk of storage pool data on h1 was accepted"
         assert (run.find_vm("db"), report(run).problem, last_problem(run, "pool.accept")) == (None, "", None)
         await step(run, "CreateVm", name="new", image="linux", node="h1", pool="data")
 

@@ -44,7 +44,10 @@ class StepExecutor:
             await self._create_volume(step.disk)
             return
         if isinstance(step, plans.VolumeMissing):
-            detail = phrase("the disk {path} is missing; the VM cannot start until it is back", path=step.path)
+            detail = phrase(
+                "the disk {path} is missing, or its storage pool is not mounted; the VM cannot start until it is back",
+                path=step.path,
+            )
             raise HostError("volume-lost", detail)
         if isinstance(step, plans.RequirePool):
             await self._require_pool(step.directory)

@@ -16,6 +16,7 @@ DESTRUCTIVE_COMMANDS = [command for command in COMMANDS if command.get("destruct
 def command_words(command: dict[str, Any]) -> list[str]:
     """The command with x for each name."""
     options = ["--number=1" for field in command["fields"] if field["name"] == "number"]
+    options += ["--node=x"] if command["name"] == "storage pool accept" else []
     return [*command["name"].split(), *["x"] * len(command["positionals"]), *options]
 
 
@@ -169,6 +170,7 @@ def test_every_destructive_command_has_preview(
         "/v1/centers",
         "/v1/center/certificate",
         "/v1/retention",
+        "/v1/pools/x/nodes/x/acceptance",
     ):
         agent.on("GET", path, (200, {"items": [preview]} if "disks" in path or "centers" in path else preview))
     result = run_cli([*command_words(command), "--dry-run"])
@@ -189,3 +191,8 @@ def test_dry_run_says_that_an_image_in_use_would_not_be_deleted(agent: Any, run_
     result = run_cli("image rm tiny --dry-run")
     assert result.code == 0
     assert "this would be refused: cannot delete image tiny: linked clones need it" in result.stderr
+
+
+def test_script_has_to_confirm_the_replaced_disk_of_a_pool(agent: Any, run_cli: Callable[..., Any]) -> None:
+    result = run_cli("storage pool accept fast --node n2")
+    assert ("(confirm-missing)" in result.stderr, agent.requests) == (True, [])

@@ -96,6 +96,10 @@ class Node:
         (directory / "images").mkdir()
         (directory / f"images/{self.image}.qcow2").touch()
         self.host = FakeHost(directory / "fake-host.json")
+        with self.host.state.edit(
+            "pools"
+        ) as pools:  # the engine has a report on it, so an empty one would be unmounted
+            pools[str(directory / "storage")] = "marker"
         self.log_is_unreliable = True  # commands can be lost on their way to the log
         self._clock = VirtualClock(loop)
         self._settings = Settings(root=str(root))

@@ -44,7 +44,21 @@ def test_vm_of_failed_host_starts_on_standby_node(fault):
     simulate(scenario)
 
 
-@pytest.mark.parametrize("fault", sorted(FAULTS.keys() - {*HOST_FAILURES, "both-power", "all-links"}))
+def test_killed_qemu_is_started_again_on_its_node():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        FAULTS["first-qemu-killed"](cluster)
+        assert cluster.answering(vm) == []
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 24)
+        await check_recovery(cluster, vm)
+        assert (cluster.answering(vm), cluster.reasons(vm)) == ([cluster.first], [])
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    "fault", sorted(FAULTS.keys() - {*HOST_FAILURES, "both-power", "all-links", "first-qemu-killed"})
+)
 def test_other_fault_neither_moves_nor_disconnects_vm(fault):
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -23,6 +23,7 @@ SINGLE_NODE_FILES = (
     "evacuation_reconciler.py",
     "handlers.py",
     "host_state.py",
+    "local_pools.py",
     "readiness.py",
     "reconciler.py",
     "outcome.py",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import errno
 import io
@@ -119,5 +120,6 @@ class FailingReconciler:
 
 async def test_controller_reports_full_disk_as_such() -> None:
     controller = Controller(FailingReconciler(), Logger(io.StringIO()))
-    await controller._reconcile_once(None)  # type: ignore[arg-type]
+    async with asyncio.TaskGroup() as group:
+        await controller._reconcile_once(WorkQueue(group, controller.trigger, Logger(io.StringIO())))
     assert controller.last_error == "cannot write this node's files: No space left on device"

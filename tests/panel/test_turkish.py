@@ -40,6 +40,7 @@ def test_operation_steps_are_turkish(open_page: Any, replace_rows: Any) -> None:
     messages = all_messages("step")
     replace_rows("operations", (operation_at_step(n, item.text, item) for n, item in enumerate(messages)))
     page = open_page("#/operations", locale="tr-TR")
+    page.set_viewport_size({"width": 1440, "height": 3000})  # a list draws only the rows that can be seen
     expect(page.locator("tr[data-id]")).to_have_count(len(messages))
     page.locator(".drawer summary").click()
     text = page.inner_text("body")

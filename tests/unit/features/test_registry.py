@@ -193,5 +193,17 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
     ]
     assert phases == [
         ["network", "vm", "metrics", "firewall", "ipam", "arpguard", "replica", "selftest"],
-        ["node", "storage", "image", "schedule", "migration", "evacuation", "ha", "pinning", "processor"],
+        [
+            "node",
+            "storage",
+            "image",
+            "schedule",
+            "migration",
+            "evacuation",
+            "ha",
+            "failed-starts",
+            "pinning",
+            "processor",
+            "uefi",
+        ],
     ]

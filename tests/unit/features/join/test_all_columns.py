@@ -71,6 +71,7 @@ def create_vm_with_everything(engine: Engine) -> str:
     settle(consistency="crash", allocated_bytes=1)
     engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2))
     engine.run(SetFirewall(vm=vm, default_in="drop"))
+    engine.run(ChangeVm(vm=vm, vcpu=1))
     engine.run(RebootVm(vm=vm))
     engine.run(StopVm(vm=vm, force=True))
     return vm

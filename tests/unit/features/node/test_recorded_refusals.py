@@ -15,6 +15,7 @@ from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.firewall.commands import ReportFirewalls
+from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
@@ -23,17 +24,25 @@ from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
-from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.migration.reports import (
+    CompleteMigration,
+    EndMigration,
+    ReportLeftover,
+    ReportMigrationStep,
+    ReportTargetReady,
+)
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
-from girginosvm.features.replica.reports import ReportReplica, ReportReplicaRemoved
+from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.schedule.commands import RunSchedule
+from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.uefi.commands import ReportUefiVariables
+from girginosvm.features.vm.adopted_disks import ReportAdoptedVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
 from girginosvm.hypervisor.fake.processors import PROCESSOR
@@ -55,6 +64,11 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "CompleteMigration": lambda: CompleteMigration(vm="v", node=NODE, generation=1),
     "EndMigration": lambda: EndMigration(vm="v", node=NODE, generation=1, problem_code="x", problem="x"),
     "ReportLeftover": lambda: ReportLeftover(vm="v", node=NODE, generation=1),
+    "ReportMigrationStep": lambda: ReportMigrationStep(vm="v", node=NODE, generation=1),
+    "ReportKeptCopy": lambda: ReportKeptCopy(vm="v", node=NODE, is_current=True),
+    "MoveAfterFailedStart": lambda: MoveAfterFailedStart(vm="v", node=NODE, generation=1),
+    "ReportAdoptedVm": lambda: ReportAdoptedVm(vm="v", node=NODE, disks=()),
+    "ReportAcceptance": lambda: ReportAcceptance(pool="p", node=NODE, request=1),
     "MoveVmAway": lambda: MoveVmAway(vm="v", node=NODE),
     "BringVmBack": lambda: BringVmBack(vm="v", node=NODE),
     "StartAcmeOrder": lambda: StartAcmeOrder(node=NODE),

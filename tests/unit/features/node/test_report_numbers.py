@@ -40,6 +40,11 @@ UNNUMBERED = {
     "ReportHaSettings",  # is repeated until the database has it
     "ReportUefiVariables",  # has a generation, and is repeated until the database has it
     "ReportAnnouncement",  # names the request that it answers
+    "ReportAcceptance",  # names the log index of its request
+    "ReportAdoptedVm",  # is sent once
+    "ReportKeptCopy",  # only the first one counts
+    "ReportVoters",  # is repeated until the database has it
+    "ReportMigrationStep",
     "ReportTargetReady",
     "ReportLeftover",
     "ReportChallengePort",

@@ -17,6 +17,7 @@ from girginosvm.features.migration.evacuation import next_moves
 from girginosvm.features.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.node.commands import BeginMaintenance, ReportRelease
+from girginosvm.features.replica.reports import ReportReplica
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ReportVm
@@ -170,6 +171,7 @@ def test_stopped_vm_gets_a_standby_for_the_guest_that_it_will_have(mixed: Engine
 def test_standby_for_failover_only_is_shown_and_is_no_target_of_an_evacuation(mixed: Engine) -> None:
     vm = running_vm(mixed, "web", "n1")
     replicate(mixed, vm, failover_only=True)
+    mixed.run(ReportReplica(vm=vm, node="n2", is_primary=False, disk="up-to-date", connection="connected"), node="n2")
     add_third(mixed, NEW)
     (protection,) = all_protections(mixed.reader)
     assert "the processor of n2 allows no live migration" in protection.detail

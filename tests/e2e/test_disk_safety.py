@@ -202,9 +202,8 @@ def test_vm_keeps_its_disk_when_it_is_migrated_to_a_pool_that_is_not_mounted(lab
     directory = lab.add_pool("data", 4 * GIB)
     vm = lab.create("web", node="h2", pool="data")
     with unmounted(lab, "data", directory):
-        answer = lab.api.call("POST", f"/v1/vms/{vm}/migrate", {"target": "h1"})
-        if "operation" in answer:
-            lab.end(answer)
+        _, answer = lab.api.request("POST", f"/v1/vms/{vm}/migrate", {"target": "h1"})
+        assert answer["code"] == "pool-faulty"
     lab.do(f"/v1/vms/{vm}/stop", force=True)
     assert not lab.end(lab.request(f"/v1/vms/{vm}/start"))["problem"]
 
@@ -236,6 +235,7 @@ def test_space_of_a_forgotten_disk_is_not_offered_to_new_disks(lab: Lab) -> None
     disk = next(row for row in lab.api.call("GET", "/v1/disks")["items"] if row["vm"] == "old")
     lab.api.call("DELETE", f"/v1/disks/{disk['id']}")  # storage disk forget
     wait_until(lambda: lab.report("small")["free_bytes"] < GIB, 60, "the report of the pool")
+    within(30, lambda: lab.pool("small")["available_bytes"]["h1"] < GIB)  # the last report may still count the disk
     pool, free_bytes = lab.pool("small"), lab.report("small")["free_bytes"]
     lab.h1.run("umount", str(directory))
     free_mib, available_mib = free_bytes // MIB, pool["available_bytes"]["h1"] // MIB

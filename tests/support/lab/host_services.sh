@@ -25,6 +25,9 @@ auth-polkit=false
 [device]
 match-device=driver:veth
 managed=1
+# The tests give this card its address while NetworkManager runs, which could remove it again.
+[keyfile]
+unmanaged-devices=interface-name:disks0
 END
 
 dbus-daemon --system --nopidfile

@@ -47,7 +47,7 @@ from girginosvm.state.reader import Reader
 
 # So many VMs arrive on a node at a time, and the others wait. Each needs a process and one of the 64 ports.
 MAX_ARRIVALS: Final = 16
-_IMAGE_LIMIT_MIN: Final = 60  # the node goes on fetching it, so a second attempt has less to wait for
+_IMAGE_LIMIT_MIN: Final = 60  # the node continues the download, so a second attempt has less to wait for
 _NETWORK_LIMIT_MIN: Final = 2
 
 

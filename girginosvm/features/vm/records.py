@@ -112,7 +112,7 @@ class LeftoverKind(IntEnum):
     MOVED = 1  # the VM is on another node; its disks are deleted when it runs there
     TAKEN_OVER = 2  # the standby node has taken the VM over; a guest from before that is powered off
     DISKS_REPLACED = 3  # the VM is here and uses other disks; these are deleted when it runs with them
-    SUPERSEDED = 4  # the VM had moved, and was deleted on its new node; nobody needs its former disks
+    SUPERSEDED = 4  # the VM had moved, and was deleted on its new node; its former disks are obsolete
 
 
 def find_vm(db: Database, vm: str) -> Vm | None:

@@ -12,7 +12,7 @@ T = TypeVar("T")
 class SharedRead(Generic[T]):
     """Call it instead of ``read``. Callers may get the same object, so they must not change it.
 
-    It is no cache: a caller only gets the result of a read that has begun after its call, so it sees its own changes.
+    Nothing is cached: a caller only gets the result of a read that began after its call, so it sees its own changes.
     """
 
     def __init__(self, read: Callable[[], Awaitable[T]]) -> None:

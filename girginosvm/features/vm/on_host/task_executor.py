@@ -233,7 +233,7 @@ class TaskExecutor:
                 await work.show(_retrying(problem))
                 raise problem from error
             self._context.log.warning("vm.task-leftovers", vm=work.vm.name, code=problem.code, detail=problem.detail)
-            has_leftovers = state.problem is not None or handler.clean_up is not None  # a result is no leftover
+            has_leftovers = state.problem is not None or handler.clean_up is not None  # success leaves nothing else
         report = partial(
             ReportTask, vm=work.vm.id, node=self._context.node, task=state.index, has_leftovers=has_leftovers
         )

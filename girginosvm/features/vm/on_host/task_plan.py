@@ -64,7 +64,7 @@ def report(desired: DesiredVm, observed: ObservedVm, node: str) -> ReportVm | No
     is_waiting = desired.generation > desired.reported_generation
     step = message("step.task", kind=desired.task.kind) if is_waiting else None
     found = build_report(desired, observed.domain, node=node, step=step)
-    # A device that the task is adding is no reason for a restart.
+    # A device that the task is adding does not require a restart.
     return msgspec.structs.replace(found, lacks=desired.reported_lacks if runs else "")
 
 

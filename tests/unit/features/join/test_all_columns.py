@@ -32,7 +32,7 @@ TABLES_LEFT_OUT = {
 COLUMNS_THAT_DIFFER = {
     "it says when the row was written": {"created_index", "lease.at_ms", "lease6.at_ms", "placement.at_ms"},
     "the VM is on its node because it was brought": {"placement.reasons", "placement.generation"},
-    "revisions, runs and reboots are counted anew": {"firewall.revision", "schedule.next_ms", "reboots"},
+    "revisions, runs and reboots are counted from zero": {"firewall.revision", "schedule.next_ms", "reboots"},
     "a stop that has not happened yet is requested again": {"vm.generation"},
 }
 # Their rows need a second node, dedicated cores or work in progress. Other tests bring them along.

@@ -13,10 +13,10 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
-from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks
-from girginosvm.hypervisor.net.firewall_rules import Tracking
+from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks, tracking_rules
 from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS
 from girginosvm.hypervisor.net.nftables import chain, hook, replace_rules
+from girginosvm.hypervisor.net.tracking_rules import Tracking
 
 NAME: Final = "girginosvm"
 _TABLE: Final = f"bridge {NAME}"
@@ -54,7 +54,9 @@ class FilterTable(msgspec.Struct):
 
 def build(filters: Iterable[InterfaceFilter], firewalls: Iterable[FirewallSpec], tracking: Tracking) -> FilterTable:
     """Return the chains of these filters, with the shared ones. ``firewalls`` are those of all taps."""
-    shared, inet = firewall_rules.shared_chains(firewalls, tracking)
+    firewalls = list(firewalls)
+    shared, inet = tracking_rules.zone_chains(firewalls, tracking)
+    shared["always"] = firewall_rules.always_accepted(tracking) if firewalls else []
     table = FilterTable(
         _CHAINS | shared, inet=chain("loose_taps", _OUTSIDE_BRIDGE) + chain("input", _HOST_INPUT) + inet
     )

@@ -5,17 +5,13 @@ They see only frames that the anti-spoofing rules have accepted, so no rule can 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final, Literal
+from typing import Final
 
 from girginosvm.core.host.network_types import Direction, FirewallSpec, InterfaceFilter, PacketRule
 from girginosvm.core.host.networks import parse_prefix
-from girginosvm.hypervisor.net import marks
-from girginosvm.hypervisor.net.nftables import chain, hook, one_of
+from girginosvm.hypervisor.net.nftables import one_of
+from girginosvm.hypervisor.net.tracking_rules import Tracking, established_match
 
-# Which module tracks the connections on bridges. With br_netfilter their state is known in IP's hooks only, and a mark
-# carries it to the bridge.
-Tracking = Literal["nf_conntrack_bridge", "br_netfilter", ""]
 _ICMP: Final = ("icmp", "ipv6-icmp")
 _DHCP: Final = {"in": ((67, 68), (547, 546)), "out": ((68, 67), (546, 547))}
 
@@ -52,40 +48,15 @@ def _matches(rule: PacketRule) -> list[str]:
     ]
 
 
-def shared_chains(firewalls: Iterable[FirewallSpec], tracking: Tracking) -> tuple[dict[str, list[str]], str]:
-    """Return the chains for the family bridge, and the definitions for inet. Without a firewall they have no rules,
-    so that the kernel tracks nothing."""
-    bridges = sorted({(firewall.bridge, firewall.zone, firewall.is_vpc) for firewall in firewalls})
-    zones = f"map {{ {', '.join(f'{_quoted(name)} : {zone}' for name, zone, _ in bridges)} }}"
-    chains = {"zones": [hook("prerouting", -280)], "always": []}
-    if not bridges:
-        return chains, ""
-    is_native = tracking == "nf_conntrack_bridge"
-    chains["always"] = [
+def always_accepted(tracking: Tracking) -> list[str]:
+    """Return the rules that come first in every firewall."""
+    return [
         "ether type { arp, 0x8035 } accept",
         "ether type != { ip, ip6 } drop",
-        "ct state established,related accept" if is_native else f"meta mark & {marks.ESTABLISHED:#x} != 0 accept",
+        f"{established_match(tracking)} accept",
         "icmpv6 type 133-136 ip6 hoplimit 255 accept",  # neighbour discovery
         "icmpv6 type { 130-132, 143 } ip6 hoplimit 1 accept",  # multicast listeners, which it needs
         # The host has reassembled a routed packet, and split it again. Its first fragment decides.
         "ip frag-off & 0x1fff != 0 accept",
         "frag frag-off != 0 accept",
     ]
-    if is_native:
-        chains["zones"].append(f"meta pkttype other ct zone set meta ibrname {zones}")
-        chains["zones"] += [f'meta ibrname "{name}" ct original zone set {zone}' for name, zone, vpc in bridges if vpc]
-        return chains, ""
-    chains["zones"].append(f"meta pkttype other meta mark set meta mark | {marks.BRIDGED:#x}")
-    state = [
-        f"meta mark set meta mark & {0xFFFFFFFF ^ marks.ESTABLISHED ^ marks.BRIDGED:#x}",
-        f"ct state established,related meta mark set meta mark | {marks.ESTABLISHED:#x}",
-    ]
-    zone_rule = f"meta mark & {marks.BRIDGED:#x} != 0 ct zone set iifname {zones}"
-    inet = chain("zones", [hook("prerouting", -310), zone_rule])
-    return chains, inet + "".join(
-        chain(f"{name}_state", [hook(name, -140), *state]) for name in ("prerouting", "output")
-    )
-
-
-def _quoted(name: str) -> str:
-    return f'"{name}"'

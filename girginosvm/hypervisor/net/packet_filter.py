@@ -20,8 +20,8 @@ from girginosvm.core.host.network_types import (
     PinViolation,
 )
 from girginosvm.hypervisor.net import arp_guard, filter_table, management_ports
-from girginosvm.hypervisor.net.firewall_rules import Tracking
 from girginosvm.hypervisor.net.nftables import Tables, delete_table, list_objects
+from girginosvm.hypervisor.net.tracking_rules import Tracking
 from girginosvm.hypervisor.process import run
 
 _TRACKING_PROBE: Final = b'table bridge girginosvm_probe { chain probe { meta ibrname "probe" ct state new; }; }\n'

@@ -38,7 +38,7 @@ from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.node import service as nodes
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import service as vms
-from girginosvm.features.vm.orphans import find_orphans
+from girginosvm.features.vm.orphans import MovingVms, VmLocation, find_orphans
 from girginosvm.http import client
 from girginosvm.http.backend import Caller, Result
 from girginosvm.hypervisor import host_stats, selinux
@@ -235,17 +235,24 @@ class Doctor:
         """None if this host has no VMs, or libvirt does not answer; libvirt's own check reports the reason."""
         if self._config.witness:
             return None
+        node = self._context.node
+
+        def load(reader: Reader) -> tuple[dict[str, VmLocation], str, MovingVms]:
+            return vms.vm_locations(reader), node, vms.vms_in_transit(reader, node)
+
         try:
-            # Read before and after: a VM that is created or deleted meanwhile is no orphan.
-            before = await self._context.read(vms.vm_locations)
+            # Read before and after: a VM that is created, moved or deleted meanwhile is no orphan.
+            before = await self._context.read(load)
             async with asyncio.timeout(_HOST_TIMEOUT_S):
                 domains = await self._context.host.domains.observe()
-            locations = before | await self._context.read(vms.vm_locations)
+            after = await self._context.read(load)
         except (Problem, TimeoutError):
             return None
+        earlier = {orphan.id for orphan in find_orphans(domains, *before)}
         return tuple(
             facts.OrphanDomain(orphan.id, orphan.domain, orphan.is_running, orphan.expected_node)
-            for orphan in find_orphans(domains, locations, self._context.node)
+            for orphan in find_orphans(domains, *after)
+            if orphan.id in earlier
         )
 
     async def _measure_clock_offsets(self, apis: Mapping[str, str]) -> tuple[facts.ClockOffset, ...]:

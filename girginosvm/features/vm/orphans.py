@@ -33,15 +33,28 @@ class OrphanDomain(msgspec.Struct, frozen=True):
     expected_node: str = ""
 
 
+class MovingVms(msgspec.Struct, frozen=True):
+    """IDs of VMs of which a node may have a domain although they are not on it.
+
+    ``arriving``: it is the target of their migration. ``left``: it deletes the domain by itself, because the VM has
+    moved away, was taken over, or has not arrived.
+    """
+
+    arriving: frozenset[str] = frozenset()
+    left: frozenset[str] = frozenset()
+
+
 def find_orphans(
-    domains: Iterable[ObservedDomain], locations: Mapping[str, VmLocation], node: str
+    domains: Iterable[ObservedDomain], locations: Mapping[str, VmLocation], node: str, moving: MovingVms | None = None
 ) -> tuple[OrphanDomain, ...]:
     """Return the orphans among the domains of ``node``, running ones first.
 
-    ``locations`` has all VMs of the cluster.
+    ``locations`` has all VMs of the cluster. The domain of a VM that has left is an orphan only while it executes.
     """
-    orphans = []
+    orphans, moving = [], moving or MovingVms()
     for domain in domains:
+        if domain.id in moving.arriving or (domain.id in moving.left and domain.power is not PowerState.RUNNING):
+            continue
         location = locations.get(domain.id)
         if (location is None and domain.managed) or (location is not None and location.node != node):
             is_running = domain.power in (PowerState.RUNNING, PowerState.PAUSED)

@@ -11,7 +11,7 @@ from girginosvm.features.node.placement import summarize
 from girginosvm.features.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm import legacy
-from girginosvm.features.vm.orphans import VmLocation
+from girginosvm.features.vm.orphans import MovingVms, VmLocation
 from girginosvm.features.vm.records import Vm, find_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -169,6 +169,14 @@ def vm_locations(reader: Reader) -> dict[str, VmLocation]:
     """The node of every VM in the cluster, by VM id."""
     rows = reader.all("SELECT vm.id, vm.node, node.name FROM vm LEFT JOIN node ON node.id = vm.node ORDER BY vm.id")
     return {row["id"]: VmLocation(row["node"], row["name"] or row["node"]) for row in rows}
+
+
+def vms_in_transit(reader: Reader, node: str) -> MovingVms:
+    """Return the VMs that are arriving on a node, and those whose remains it has yet to delete."""
+    return MovingVms(
+        arriving=frozenset(reader.column("SELECT vm FROM vm_migration WHERE target = ? ORDER BY vm", (node,))),
+        left=frozenset(reader.column("SELECT vm FROM vm_leftover WHERE node = ? ORDER BY vm", (node,))),
+    )
 
 
 def save_placement(tx: Tx, vm: str, node: str, generation: int, candidates: tuple[CandidateResult, ...]) -> None:

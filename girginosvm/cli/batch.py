@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-import sys
 import time
 from collections.abc import Container
 from typing import Any
@@ -19,18 +17,6 @@ from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, error_f
 
 # These errors concern the connection or the user: every other request would fail, too.
 _FATAL_CODES = frozenset({"agent-unreachable", "certificate-untrusted", "sign-in-needed", "url-invalid"})
-_STATES = (
-    "running",
-    "stopped",
-    "paused",
-    "crashed",
-    "failed",
-    "building",
-    "starting",
-    "stopping",
-    "destroying",
-    "unknown",
-)
 # For a second word that was meant as something else than a VM: the option that it needs.
 _SECOND_WORDS = {"vm migrate": "--target", "vm snapshot create": "--name"}
 # The commands that the server carries out as one operation for many VMs.
@@ -70,25 +56,6 @@ class _Task:
         """Return the answer with the name, the state and the error of this object, for programs."""
         problem = {"code": self.error.code, "detail": self.error.detail} if self.error else None
         return {"name": self.name, **self.answer, "state": self.state, "problem": problem}
-
-
-def select_vms(invocation: Invocation, client: Client) -> list[Invocation]:
-    """Return an invocation for each VM that matches ``--filter``. A destructive command in a script needs ``--yes``."""
-    options, names, cursor = invocation.options, list[str](), ""
-    for state in re.findall(r"(?:^|,)\s*state\s*!?=([^,]*)", options._filter.lower()):
-        if state.strip() not in _STATES:  # with != a typing error would select every VM
-            raise usage_error(f"there is no state {state!r}", f"the states are {', '.join(_STATES)}")
-    while cursor or not names:
-        page = client.get("/v1/vms", {"filter": options._filter, "limit": 1000, "cursor": cursor}).value
-        names += [f"{vm['project']}/{vm['name']}" for vm in page["items"]]
-        cursor = page["next"]
-        if not names:
-            raise CliError("Missing", "vm-missing", f"no VM matches the filter {options._filter!r}")
-    command, is_confirmed = invocation.command, getattr(options, "_yes", False) or invocation.values.get("confirm")
-    if command.get("destructive") and not (is_confirmed or options._dry_run or sys.stdin.isatty()):
-        detail = f"{command['name']} needs confirmation for {len(names)} VMs, but stdin is not a terminal"
-        raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
-    return Invocation(command, invocation.values | {"vm": names[0]}, options, names).for_each_name()
 
 
 def execute_all(invocations: list[Invocation], client: Client, console: Console) -> int:

@@ -170,9 +170,9 @@ class CommandLine:
             invocations, has_filter = invocation.for_each_name(), getattr(invocation.options, "_filter", None)
             if len(invocations) == 1 and not has_filter:
                 return remote.execute(invocation, client, self._console)
-            from girginosvm.cli import batch  # rarely needed
+            from girginosvm.cli import batch, vm_selection  # rarely needed
 
-            invocations = batch.select_vms(invocation, client) if has_filter else invocations
+            invocations = vm_selection.select_vms(invocation, client, self._console) if has_filter else invocations
             return batch.execute_all(invocations, client, self._console)
         if getattr(invocation.options, "_follow", False):
             from girginosvm.cli.follow_events import follow_events  # rarely needed

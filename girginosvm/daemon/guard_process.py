@@ -12,6 +12,7 @@ from pathlib import Path
 from girginosvm.core.clock import SystemClock
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.options import StoreOnceNotEmpty
 from girginosvm.core.system import child_process
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import service_manager
@@ -24,7 +25,12 @@ def main(argv: list[str]) -> int:
     """Run until a signal ends the process. There is nothing to save."""
     description = "Run the service that keeps VMs with high availability connected to the network."
     parser = argparse.ArgumentParser(prog="girginosvm guard", description=description)
-    parser.add_argument("--root", metavar="DIR", help="use DIR as the file system root (GIRGINOSVM_ROOT; default: /)")
+    parser.add_argument(
+        "--root",
+        action=StoreOnceNotEmpty,
+        metavar="DIR",
+        help="use DIR as the file system root (GIRGINOSVM_ROOT; default: /)",
+    )
     parser.add_argument(child_process.CHILD_FLAG, type=int, dest="parent", help=argparse.SUPPRESS)
     arguments = parser.parse_args(argv)
     if arguments.parent:

@@ -23,6 +23,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import girginosvm
+from girginosvm.core.parsing.options import StoreOnceNotEmpty
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import selftest_host, selftest_node
 from girginosvm.http.certificates.tls import CertificateStore
@@ -188,7 +189,9 @@ def build_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("modules", metavar="MODULE", nargs="*", help="Python module that must be part of it")
     parser.add_argument("--host", action="store_true", help="test this host with a real VM")
-    parser.add_argument("--root", metavar="DIR", help="with --host: root directory of the node (default: /)")
+    parser.add_argument(
+        "--root", action=StoreOnceNotEmpty, metavar="DIR", help="with --host: root directory of the node (default: /)"
+    )
     return parser
 
 

@@ -17,6 +17,7 @@ import msgspec
 
 from girginosvm.core.action import ListQuery
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.conditions import parse_condition
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
@@ -27,15 +28,8 @@ MAX_FILTER_CHARACTERS: Final = 1000
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]  # SQLite's range
 _BOOLEANS: Final = {"true": "1", "false": "0"}  # as they are stored
 _NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
-_CONDITION: Final = re.compile(r"\s*(\w+)\s*(!=|>=|<=|=|~|<|>)(.*)", re.S)
-# Fields whose values are always in lower case.
-_LOWER_CASE_FIELDS: Final = frozenset(
-    {"state", "desired", "kind", "noun", "role", "firmware", "format", "acceleration"}
-)
 # Another condition inside a value: the user has not separated them with a comma.
 _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>)")
-# These characters are removed from both ends of a value. No stored value begins or ends with them.
-_SPACES_AND_QUOTES: Final = " \t\r\n\u00a0\"'“”‘’"
 
 
 def _list_error(pointer: str, detail: Message | str) -> Invalid:
@@ -138,18 +132,17 @@ def _conditions(
     where: list[str] = []
     params: list[Any] = []
     for condition in filter(None, text.split(",")):
-        match = _CONDITION.fullmatch(condition)
-        if match is None:
+        parsed = parse_condition(condition)
+        if parsed is None:
             detail = phrase(
                 "invalid condition {condition}; use field=value, field~part or field>=number", condition=repr(condition)
             )
             raise _list_error("/filter", detail)
-        field, operator, value = match[1].lower(), match[2], match[3].strip(_SPACES_AND_QUOTES)
+        field, operator, value = parsed
         if (second := _SECOND_CONDITION.search(value)) and second[1].lower() in columns:
             raise _list_error(
                 "/filter", phrase("separate conditions with commas, not as in {condition}", condition=repr(condition))
             )
-        value = value.lower() if field in _LOWER_CASE_FIELDS else value
         if field not in columns:
             raise _list_error(
                 "/filter",
@@ -168,7 +161,7 @@ def _conditions(
         elif operator == "=" and field in indexed_fields:
             where.append(f"{column} = ?")
             params.append(value)
-        elif operator in ("=", "!=") and value in _BOOLEANS:
+        elif operator in ("=", "!=") and value in _BOOLEANS and has_numbers(column):
             where.append(f"CAST({column} AS TEXT) {'NOT ' if operator == '!=' else ''}IN (?, ?)")
             params += [value, _BOOLEANS[value]]
         elif operator in ("=", "!="):

@@ -26,6 +26,11 @@ _QUESTIONS: Final = {
 _REFUSAL: Final = re.compile(r"(?P<detail>.*) \((?P<code>[a-z0-9-]+)\)", re.DOTALL)
 
 
+def can_ask(console: Console) -> bool:
+    """Return whether a user would see a question, and could answer it."""
+    return sys.stdin.isatty() and console.stderr_is_tty
+
+
 def confirm(invocations: Sequence[Invocation], client: Client, console: Console) -> dict[Invocation, CliError]:
     """Ask the user to confirm a destructive command for all its objects. Raises CliError if it is not confirmed.
 
@@ -36,8 +41,7 @@ def confirm(invocations: Sequence[Invocation], client: Client, console: Console)
     """
     first, refused = invocations[0], {}
     if not (first.options._yes or first.values.get("confirm")):
-        can_ask = sys.stdin.isatty() and console.stderr_is_tty
-        if can_ask:
+        if can_ask(console):
             refused = _ask(invocations, client, console)
         elif first.command.get("preview_path"):
             detail = f"{first.command['name']} needs confirmation, but stdin is not a terminal"
@@ -59,10 +63,8 @@ def dry_run(invocations: Sequence[Invocation], client: Client, console: Console)
         elif value is not None:
             console.print_result(value, invocation)
             _warn_of_refusal(invocation, value, console)
-    summary = str(first.command["summary"])
-    summary = summary[:1].lower() + summary[1:]
     names = [str(value) for invocation in invocations for value in invocation.positional_values.values()]
-    console.print_message(f"dry run: {_command_line(first, console.prog, names)}: {summary}; nothing was changed")
+    console.print_message(f"dry run: {_command_line(first, console.prog, names)}: nothing was changed")
     return 0
 
 

@@ -11,8 +11,9 @@ from typing import Any
 from girginosvm.cli.commands import CliCommand, CommandField, Invocation
 from girginosvm.cli.errors import usage_error
 from girginosvm.cli.parsing import secret_input
-from girginosvm.cli.parsing.command_parser import accepts_several, build_parser, required_arguments
+from girginosvm.cli.parsing.command_parser import accepts_several, build_parser, may_be_empty, required_arguments
 from girginosvm.cli.parsing.field_values import converter, is_secret
+from girginosvm.core.parsing.options import empty_message
 
 
 def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argparse.HelpFormatter]) -> Invocation:
@@ -40,16 +41,26 @@ def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argp
         values["vm"] = "*"  # until the VMs are known
     _check_required(command, values, options, parser.prog)
     for field in command["fields"]:
-        name = field["name"]
-        if field["type"] == "list" and name in values and (field.get("ref") or field.get("separated")):
-            separator = r"[,;\s]+" if field.get("separated") else ","  # node names may contain spaces
-            values[name] = [part for value in values[name] for part in re.split(separator, value) if part]
+        if field["type"] == "list" and field["name"] in values:
+            values[field["name"]] = _list_items(command, field, values[field["name"]], parser.prog)
+    options._why = getattr(options, "_why", None) or ""
     for field in command["fields"]:  # only now, because it may prompt for a secret
         if field["type"] == "bool" and values.get(field["name"]) is False and field.get("default") is False:
             del values[field["name"]]
         if is_secret(field):
             _read_secret(field, values, options)
     return Invocation(command, values, options, names)
+
+
+def _list_items(command: CliCommand, field: CommandField, given: list[Any], prog: str) -> list[Any]:
+    """Return the items of a repeated option. Some options accept several of them in one value."""
+    groups = [[value] for value in given]
+    if field.get("ref") or field.get("separated"):
+        separator = r"[,;\s]+" if field.get("separated") else ","  # node names may contain spaces
+        groups = [[part for part in re.split(separator, value) if part] for value in given]
+    if any(group in ([], [""]) for group in groups) and not may_be_empty(command, field):
+        raise usage_error(empty_message(f"--{field['flag']}"), f"{prog} --help")
+    return [item for group in groups for item in group]
 
 
 def _split_at_double_dash(words: list[str]) -> tuple[list[str], list[str]]:
@@ -83,7 +94,7 @@ def _parse_positional(field: CommandField, word: str, prog: str) -> Any:
     except argparse.ArgumentTypeError as error:
         raise usage_error(f"invalid {title}: {error}", hint) from error
     if value == "":
-        raise usage_error(f"{title} is empty; in a script, check the variable that it comes from", hint)
+        raise usage_error(empty_message(title), hint)
     if field.get("choices") and value not in field["choices"]:
         raise usage_error(f"invalid {title}: {word!r} is none of {', '.join(map(str, field['choices']))}", hint)
     return value

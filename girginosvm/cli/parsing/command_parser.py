@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
+from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
 from girginosvm.cli.commands import CliCommand, CommandField
@@ -11,25 +12,56 @@ from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import usage_error
 from girginosvm.cli.parsing import aliases
 from girginosvm.cli.parsing.field_values import converter, is_secret, parse_seconds
+from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreOnce, StoreOnceNotEmpty
 from girginosvm.core.parsing.text import fold_case
 
 # A value has to be a whole number of the unit.
 _UNIT_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T", "MiB/s": "100MiB/s, 1G"}
 # How argparse begins its errors: `argument --memory: ` or `argument -f/--format: `.
-_ERROR_START: Final = re.compile(r"argument (?:\S+/)?(\S+): ")
+_ERROR_START: Final = re.compile(r"argument (\S+): ")
+# Fields for which an empty value says "none" or "a new one". It selects no other object and removes no safeguard.
+_MAY_BE_EMPTY: Final = frozenset(
+    {"name", "note", "notes", "tags", "external_id", "plan", "anti_affinity", "cpu_model", "passphrase"}
+    | {"address", "address6", "user_data"}
+)
 
 
 class _Parser(argparse.ArgumentParser):
+    _words: Sequence[str] = ()
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        self._words = args or ()
+        return super().parse_known_args(args, namespace)
+
     def error(self, message: str) -> NoReturn:
+        hint = f"{self.prog} --help"
         if match := _ERROR_START.match(message):
-            option, reason = match[1], message[match.end() :]
+            option, reason = self._as_typed(match[1].split("/")), message[match.end() :]
             if reason.startswith("expected "):
                 message = f"{option} needs a value"
             elif reason.startswith("ignored "):
                 message = f"{option} takes no value"
             else:
                 message = f"invalid value for {option}: {reason.removeprefix('invalid choice: ')}"
-        raise usage_error(message, f"{self.prog} --help")
+            if option == "--cpu" and "--cpu-model" in self._option_string_actions:
+                hint = "--cpu is the number of vCPUs; for the kind of processor, use --cpu-model"
+        raise usage_error(message, hint)
+
+    def _as_typed(self, flags: list[str]) -> str:
+        """Return the long name of an option, as the user has typed it if there are several."""
+        typed = (word.partition("=")[0] for word in self._words if word.startswith("--"))
+        return next((flag for flag in typed if flag in flags), flags[-1])
+
+
+def may_be_empty(command: CliCommand, field: CommandField) -> bool:
+    """Return whether an option accepts an empty value.
+
+    In a script that is mostly an unset variable, and the server takes it for the default, such as all VMs or any node.
+    So a change accepts it only where it removes a value (`vm set --iso ""`) or is harmless.
+    """
+    if field["name"] in command["positionals"]:
+        return not field.get("required") and not field.get("ref")
+    return command.get("method") == "GET" or bool(field.get("optional")) or field["name"] in _MAY_BE_EMPTY
 
 
 def _global_options() -> list[tuple[tuple[str, ...], dict[str, Any]]]:
@@ -89,6 +121,7 @@ def build_parser(
         add_help=False,
         allow_abbrev=False,
     )
+    parser.register("action", None, StoreOnceNotEmpty)  # for all options that name no action
     positional_group = parser.add_argument_group("arguments")
     option_group = parser.add_argument_group("options")
     for field in command["fields"]:
@@ -99,7 +132,7 @@ def build_parser(
             _add_option(option_group, command, field, only_options=only_options)
     if accepts_filter(command):
         filter_help = "instead of names: all VMs that `vm list --filter` shows with it"
-        option_group.add_argument("--filter", dest="_filter", metavar="FILTER", help=filter_help)
+        option_group.add_argument("--filter", dest="_filter", action=JoinWithCommas, metavar="FILTER", help=filter_help)
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
@@ -165,7 +198,7 @@ def _add_global_options(parser: argparse.ArgumentParser, command: CliCommand) ->
     group.add_argument("-h", "--help", action="help", help="show this help")
     hidden: dict[str, Any] = {"dest": "_format", "help": argparse.SUPPRESS}
     group.add_argument(*_FORMAT_ALIASES, choices=FORMATS, type=fold_case, **hidden)
-    group.add_argument("--json", action="store_const", const="json", **hidden)
+    group.add_argument("--json", action=StoreOnce, nargs=0, const="json", **hidden)
 
 
 def _add_request_options(group: argparse._ArgumentGroup, command: CliCommand) -> None:
@@ -186,11 +219,12 @@ def _add_idempotency_options(group: argparse._ArgumentGroup, command: CliCommand
         key_help = "idempotency key: repeating a command with the same key applies it once"
         has_key_field = any(field["flag"] == "key" for field in command["fields"])
         group.add_argument("--idempotency-key" if has_key_field else "--key", dest="_key", metavar="KEY", help=key_help)
-        group.add_argument("--why", dest="_why", default="", metavar="TEXT", help="reason, shown in the event log")
+        why_help = "reason, shown in the event log"
+        group.add_argument("--why", dest="_why", action=StoreOnce, metavar="TEXT", help=why_help)
 
 
 def _add_positional(group: argparse._ArgumentGroup, command: CliCommand, field: CommandField) -> None:
-    settings: dict[str, Any] = {"help": _help(field), "choices": field.get("choices")}
+    settings: dict[str, Any] = {"help": _help(command, field), "choices": field.get("choices")}
     nargs = "+" if accepts_several(command) else None if field.get("required") else "?"
     group.add_argument(field["name"], metavar=field["name"].upper(), nargs=nargs, **settings)
 
@@ -198,12 +232,12 @@ def _add_positional(group: argparse._ArgumentGroup, command: CliCommand, field: 
 def _add_option(
     group: argparse._ArgumentGroup, command: CliCommand, field: CommandField, *, only_options: bool
 ) -> None:
-    settings: dict[str, Any] = {"help": _help(field), "default": None}
+    settings: dict[str, Any] = {"help": _help(command, field), "default": None}
     if field["type"] == "bool":
         if field.get("default") is False and not field.get("optional"):
             settings["action"] = "store_true"
         else:
-            settings["action"] = argparse.BooleanOptionalAction
+            settings["action"] = OnOrOff
     else:
         settings["type"] = converter(field)
         settings["choices"] = field.get("choices")
@@ -211,6 +245,10 @@ def _add_option(
             settings["metavar"] = _metavar(field)
     if field["type"] == "list":
         settings["action"] = "append"
+    elif field["name"] == "filter":
+        settings["action"] = JoinWithCommas
+    elif field["type"] != "bool" and may_be_empty(command, field):
+        settings["action"] = StoreOnce
     other_flags = [f"--{flag}" for flag in aliases.OPTIONS.get(field["flag"], ())]
     if field.get("required") and not is_secret(field):
         if other_flags:  # one of its names is enough
@@ -220,8 +258,8 @@ def _add_option(
     if is_secret(field):
         settings["help"] += " Other users can read command lines."
     group.add_argument(f"--{field['flag']}", dest=field["name"], **settings)
-    if other_flags:
-        group.add_argument(*other_flags, dest=field["name"], **{**settings, "help": argparse.SUPPRESS})
+    for flag in other_flags:
+        group.add_argument(flag, dest=field["name"], **{**settings, "help": argparse.SUPPRESS})
     if flags := secret_file_flags(field):
         group.add_argument(
             *flags, dest=f"_file_{field['name']}", metavar="FILE", help="file with it; - is standard input"
@@ -235,8 +273,10 @@ def secret_file_flags(field: CommandField) -> list[str]:
     return [f"--{field['flag']}-file", *([f"--{field['file']}"] if field.get("file") else [])]
 
 
-def _help(field: CommandField) -> str:
+def _help(command: CliCommand, field: CommandField) -> str:
     text = str(field["help"]) or field["name"]
+    if not may_be_empty(command, field):  # the text is that of the REST API
+        text = text.replace("; empty: ", "; default: ")
     if field.get("unit") in _UNIT_EXAMPLES:
         text += f" In {field['unit']}, or with a unit: {_UNIT_EXAMPLES[field['unit']]}."
     if field["type"] == "list":

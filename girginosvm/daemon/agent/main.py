@@ -15,6 +15,7 @@ from pathlib import Path
 from girginosvm.core import failpoints, settings
 from girginosvm.core.errors import Problem, find_problem
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.options import StoreOnceNotEmpty
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import child_process, start_failure
 from girginosvm.core.system.root import resolve_root
@@ -27,11 +28,13 @@ def main(argv: list[str]) -> int:
     """Parse the arguments, load the settings and run the agent. Returns the exit code, which depends on the error."""
     parser = argparse.ArgumentParser(prog="girginosvm agent", description="Run the girginosvm service of this node.")
     root_help = "use DIR as the file system root (GIRGINOSVM_ROOT; default: /)"
-    parser.add_argument("--root", metavar="DIR", help=root_help)
+    parser.add_argument("--root", action=StoreOnceNotEmpty, metavar="DIR", help=root_help)
     parser.add_argument("--dev", action="store_true", help="also run the other services, without systemd")
     fake_help = "simulate VMs instead of using libvirt (for development, needs no root)"
     parser.add_argument("--fake-host", action="store_true", help=fake_help)
-    parser.add_argument("--port", type=int, help="TLS port of the panel and the API (default 1996)")
+    parser.add_argument(
+        "--port", action=StoreOnceNotEmpty, type=int, help="TLS port of the panel and the API (default 1996)"
+    )
     parser.add_argument(child_process.CHILD_FLAG, type=int, dest="parent", help=argparse.SUPPRESS)
     arguments = parser.parse_args(argv)
     root = str(Path(resolve_root(arguments.root, os.environ)).resolve())

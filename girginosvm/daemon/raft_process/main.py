@@ -12,6 +12,7 @@ from girginosvm.core import failpoints, settings
 from girginosvm.core.errors import Problem
 from girginosvm.core.log_entries import ApplyHalted
 from girginosvm.core.logger import Logger
+from girginosvm.core.parsing.options import StoreOnceNotEmpty
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import child_process, start_failure
 from girginosvm.core.system.root import resolve_root
@@ -48,7 +49,7 @@ def main(argv: list[str]) -> int:
     description = "Run the Raft service, which replicates the cluster's database."
     parser = argparse.ArgumentParser(prog="girginosvm raft", description=description)
     root_help = "use DIR as the file system root (GIRGINOSVM_ROOT; default: /)"
-    parser.add_argument("--root", metavar="DIR", help=root_help)
+    parser.add_argument("--root", action=StoreOnceNotEmpty, metavar="DIR", help=root_help)
     parser.add_argument(child_process.CHILD_FLAG, type=int, dest="parent", help=argparse.SUPPRESS)
     arguments = parser.parse_args(argv)
     os.umask(0o022)

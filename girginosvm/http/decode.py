@@ -15,10 +15,10 @@ from multidict import MultiMapping
 
 from girginosvm.core.action import Query, Request
 from girginosvm.core.errors import FieldError, Invalid, field_error
-from girginosvm.core.fields import field, field_metadata
+from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import clauses, phrase
-from girginosvm.http.validation_messages import describe_validation_error
+from girginosvm.core.texts.validation_messages import describe_type, describe_validation_error
 
 MAX_DEPTH: Final = 32
 _MAX_DEPTH_CHECK_BYTES: Final = 64 * 1024
@@ -28,6 +28,7 @@ _ONE_JSON_LEVEL: Final[Any] = list[msgspec.Raw] | dict[str, msgspec.Raw] | str |
 _MAX_ERRORS: Final = 50
 _ERROR_PATH: Final = re.compile(r" - at `(?:key in )?\$(.*)`$")
 _PATH_STEP: Final = re.compile(r"\.([^.\[\]]+)|\[(\d+|\.\.\.)\]")
+_STRING_OR_COMMA: Final = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|,')
 
 R = TypeVar("R", bound=Request)
 
@@ -90,9 +91,12 @@ def _check_count(fields: Mapping[str, msgspec.Raw]) -> None:
 
 
 def _estimate_values(value: msgspec.Raw) -> int:
-    """Return about how many values a list or an object contains. Other values count as one."""
+    """Return about how many values a list or an object contains. It stops counting above the limit."""
     text = bytes(value)
-    return text.count(b",") + 1 if text.startswith((b"[", b"{")) else 1
+    if not text.startswith((b"[", b"{")):
+        return 1
+    commas = (match for match in _STRING_OR_COMMA.finditer(text) if match[0] == b",")
+    return 1 + sum(1 for _ in islice(commas, _MAX_VALUES))
 
 
 def _check_duplicate_names(content: bytes) -> None:
@@ -177,7 +181,7 @@ def decode_request(kind: type[R], path: Mapping[str, str], fields: Mapping[str, 
             return request
         except msgspec.ValidationError as error:
             errors = _field_errors(kind, {**fields, **path}, from_text=from_text) or [
-                _to_field_error(error, fields, {})
+                _to_field_error(error, fields, kind)
             ]
     raise _invalid_request(errors, from_text=from_text)
 
@@ -199,7 +203,6 @@ def _invalid_request(errors: list[FieldError], *, from_text: bool) -> Invalid:
 
 def _field_errors(kind: type[Request], values: Mapping[str, Any], *, from_text: bool) -> list[FieldError]:
     hints = typing.get_type_hints(kind, include_extras=True)
-    metadata = field_metadata(kind)
     unknown = (name for name in values if name not in kind.__struct_encode_fields__)
     errors = [_named_field_error(name, phrase("unknown field")) for name in islice(unknown, _MAX_ERRORS)]
     for field_definition in msgspec.structs.fields(kind):
@@ -211,26 +214,19 @@ def _field_errors(kind: type[Request], values: Mapping[str, Any], *, from_text: 
         try:
             _convert(values[name], hints[field_definition.name], from_text=from_text)
         except msgspec.ValidationError as error:
-            field_info = {**metadata[field_definition.name], "choices": _choices(hints[field_definition.name])}
-            errors.append(_to_field_error(error, values[name], field_info, f"/{_escape_pointer(name)}"))
+            errors.append(
+                _to_field_error(error, values[name], hints[field_definition.name], f"/{_escape_pointer(name)}")
+            )
     return errors
 
 
-def _choices(value_type: Any) -> tuple[str, ...]:
-    """Return the values of a Literal, also inside Annotated types, unions and lists."""
-    if typing.get_origin(value_type) is typing.Literal:
-        return tuple(map(str, typing.get_args(value_type)))
-    return next((choices for inner in typing.get_args(value_type) if (choices := _choices(inner))), ())
-
-
-def _to_field_error(
-    error: msgspec.ValidationError, value: Any, metadata: Mapping[str, Any], prefix: str = ""
-) -> FieldError:
+def _to_field_error(error: msgspec.ValidationError, value: Any, value_type: Any, prefix: str = "") -> FieldError:
     text = str(error)
     path = _ERROR_PATH.search(text)
     steps = _PATH_STEP.findall(path[1]) if path else []
     pointer = prefix + "".join("/" + _escape_pointer(name or position) for name, position in steps)
     description = text[: path.start()] if path else text
+    metadata = describe_type(value_type, tuple(name for name, _ in steps if name))
     return field_error(pointer, describe_validation_error(description, _value_at(value, steps), metadata))
 
 

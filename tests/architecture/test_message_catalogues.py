@@ -126,7 +126,7 @@ MESSAGE_SOURCES = (
     "features/hardware/handlers.py",
     "features/snapshot/handlers.py",
     "hypervisor/libvirt/kvm_probe.py",
-    "http/validation_messages.py",
+    "core/texts/validation_messages.py",
 )
 
 

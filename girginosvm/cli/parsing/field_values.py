@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from girginosvm.cli.commands import CommandField
 from girginosvm.cli.parsing import secret_input
-from girginosvm.core.parsing.text import NotText, fold_case
+from girginosvm.core.parsing.text import NotText, parse_choice
 from girginosvm.core.parsing.units import GIB, MIB, parse_rate_mib_s, parse_size, parse_whole_number
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
@@ -43,14 +43,16 @@ def _convert(field: CommandField, text: str) -> Any:
         return _read_document(text)
     if any("\ud800" <= letter <= "\udfff" for letter in text):
         raise ValueError("the text does not match the encoding of this terminal")
-    if fold_case(text) in field.get("choices", ()):
-        return fold_case(text)
+    if (choices := field.get("choices")) and parse_choice(text, choices) in choices:
+        return parse_choice(text, choices)
     if field.get("unit") in _UNITS:
         return parse_size(text, _UNITS[field["unit"]])
     if field.get("unit") == "MiB/s":
         return parse_rate_mib_s(text)
     if field_type == "int":
         return parse_whole_number(text)
+    if field["flag"] == "rule":
+        return _parse_rule(text)
     if field_type == "json":
         import json  # rarely needed
 
@@ -59,6 +61,14 @@ def _convert(field: CommandField, text: str) -> Any:
         return text
     text = text.strip()
     return text.rstrip("/") or text if field["flag"] == "path" else text  # shells complete a directory with a slash
+
+
+def _parse_rule(text: str) -> dict[str, str]:
+    """Read a firewall rule as the node reads those in a file."""
+    from girginosvm.core.parsing.documents import parse_document  # both are slow to import
+    from girginosvm.core.parsing.rule_fields import read_rule
+
+    return read_rule(parse_document(text))
 
 
 def _read_document(name: str) -> str:

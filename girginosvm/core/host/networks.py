@@ -11,6 +11,8 @@ from girginosvm.core.host.network_types import BridgeSpec, HostNetworkUsage, Obs
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
+IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+
 # No host can have these addresses (RFC 6890).
 _RESERVED: Final = {
     ipaddress.IPv4Network("0.0.0.0/8"): phrase("the local host"),
@@ -109,7 +111,7 @@ def eui64_address(prefix: str, mac: str) -> ipaddress.IPv6Address:
     return ipaddress.IPv6Network(prefix)[int(f"{digits[:6]}fffe{digits[6:]}", 16) ^ (2 << 56)]
 
 
-def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+def parse_address(text: str) -> IpAddress:
     """Parse an IP address. Raises ValueError, also for a zone (``%eth0``), in which Python accepts any text."""
     if "%" in text:
         raise ValueError(phrase("{value} has a zone", value=repr(text)))
@@ -133,6 +135,22 @@ def parse_prefix(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
             )
         )
     return interface.network
+
+
+def parse_range(text: str) -> tuple[IpAddress, IpAddress]:
+    """Parse ``192.0.2.10-192.0.2.20`` into its first and its last address. Raises ValueError."""
+    try:
+        first, last = map(parse_address, text.replace("\u2013", "-").split("-"))
+        if first.version == last.version and int(first) <= int(last):
+            return first, last
+    except ValueError:
+        pass
+    raise ValueError(
+        phrase(
+            "{value} is not a range of addresses such as 192.0.2.10-192.0.2.20, with the lower one first",
+            value=repr(text[:90]),
+        )
+    )
 
 
 def parse_mac(text: str) -> str:

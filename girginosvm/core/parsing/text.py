@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import codecs
 import os
+from collections.abc import Collection
 from typing import Final
 
 # Byte order marks (Unicode 15, 23.8). UTF-32 comes before UTF-16, because one of its marks begins with that of UTF-16.
@@ -20,6 +21,16 @@ _BYTE_ORDER_MARKS: Final = (
 _MAX_FILE_BYTES: Final = 64 * 1024 * 1024  # protects against a device or disk image given by mistake
 # Turkish keyboards have these letters in place of I and i. Unicode does not fold either of them to "i".
 _TURKISH_TO_LATIN: Final = str.maketrans({"İ": "i", "ı": "i"})
+# The words of other firewalls.
+_SYNONYMS: Final = {
+    "allow": "accept",
+    "deny": "drop",
+    "ingress": "in",
+    "inbound": "in",
+    "egress": "out",
+    "outbound": "out",
+    "all": "any",
+}
 
 
 class NotText(ValueError):
@@ -53,6 +64,12 @@ def read_text(path: str | os.PathLike[str]) -> str:
 def fold_case(word: str) -> str:
     """Return ``word`` for a comparison that ignores case: ``INFO``, ``Info`` and ``İnfo`` become ``info``."""
     return word.strip().translate(_TURKISH_TO_LATIN).casefold()
+
+
+def parse_choice(text: str, choices: Collection[str]) -> str:
+    """Return the choice that ``text`` names, in any case or by a synonym. Any other text is returned as it is."""
+    word = fold_case(text)
+    return next((choice for choice in (word, _SYNONYMS.get(word, word)) if choice in choices), text)
 
 
 def lowercase_email(email: str) -> str:

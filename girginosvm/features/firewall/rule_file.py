@@ -2,62 +2,66 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+import typing
+from typing import Annotated, Any, Final
 
 import msgspec
 
-from girginosvm.core.parsing.text import fold_case
+from girginosvm.core.fields import Name
+from girginosvm.core.host.network_types import Verdict
+from girginosvm.core.parsing.document_fields import read_keys, read_value, read_words, without_missing
+from girginosvm.core.parsing.rule_fields import read_rule
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.firewall.rules import MAX_RULES, FirewallPolicy, FirewallRule, invalid
+from girginosvm.features.firewall.rules import MAX_GROUPS, MAX_RULES, FirewallPolicy, FirewallRule, invalid
 
-# The words of other firewalls.
-_SYNONYMS: Final = {
-    "allow": "accept",
-    "deny": "drop",
-    "ingress": "in",
-    "inbound": "in",
-    "egress": "out",
-    "outbound": "out",
-    "all": "any",
+_RULE_TYPES: Final = typing.get_type_hints(FirewallRule, include_extras=True)
+_POLICY_TYPES: Final[dict[str, Any]] = {
+    "rules": list[Any],
+    "groups": Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_GROUPS)],
+    "default_in": Verdict,
+    "default_out": Verdict,
 }
-_KEYWORDS: Final = ("direction", "action", "protocol", "default_in", "default_out")
 
 
 def parse_rule_file(text: str) -> FirewallPolicy:
-    """A policy, a list of rules, or the output of `fw show -f json`. Raises Invalid."""
-    from girginosvm.core.parsing.documents import describe_error, parse_document  # YAML is slow to import
+    """Read a policy, a list of rules, or the output of `fw show` or `fw group show`. Raises Invalid."""
+    from girginosvm.core.parsing.documents import parse_document  # YAML is slow to import
 
-    place = "the file"
+    place, rules = phrase("the file"), []
     try:
-        document = parse_document(text)
-        fields = _fields({"rules": document} if isinstance(document, list) else document)
-        fields = _fields(fields["policy"]) if "policy" in fields and "revision" in fields else fields
-        entries = msgspec.convert(fields.pop("rules", []), list[Any])
-        if len(entries) > MAX_RULES:
-            raise ValueError(
-                phrase(
-                    "it has {count} rules, and the limit is {max_rules}; a rule can list many addresses",
-                    count=len(entries),
-                    max_rules=MAX_RULES,
-                )
-            )
-        policy, rules = msgspec.convert(fields, FirewallPolicy), []
-        for number, entry in enumerate(entries, 1):
-            place = f"rule {number}"
-            rules.append(msgspec.convert({name: _text(value) for name, value in _fields(entry).items()}, FirewallRule))
-    except msgspec.ValidationError as error:
-        raise invalid("/document", f"{place}: {describe_error(error)}") from error
+        fields = _read_policy(_policy_in(parse_document(text)))
+        for number, entry in enumerate(fields.pop("rules", ()), 1):
+            place = phrase("rule {number}", number=number)
+            rule = {name: read_value(name, value, _RULE_TYPES[name]) for name, value in read_rule(entry).items()}
+            rules.append(FirewallRule(**rule))
     except ValueError as error:
-        raise invalid("/document", f"{place}: {error}") from error
-    return msgspec.structs.replace(policy, rules=tuple(rules))
+        raise invalid("/document", phrase("{place}: {reason}", place=place, reason=error)) from error
+    return FirewallPolicy(rules=tuple(rules), **fields)
 
 
-def _fields(entry: Any) -> dict[str, Any]:
-    fields = msgspec.convert(entry, dict[str, Any])
-    words = {name: fold_case(str(fields[name])) for name in _KEYWORDS if name in fields}
-    return fields | {name: _SYNONYMS.get(word, word) for name, word in words.items()}
+def _policy_in(document: Any) -> Any:
+    """Return the part of a file that is the policy."""
+    if isinstance(document, list):
+        return {"rules": document}
+    if isinstance(document, dict) and {"policy", "revision"} <= document.keys():  # fw show
+        return document["policy"]
+    if isinstance(document, dict) and {"id", "rules"} <= document.keys():  # fw group show
+        return {name: value for name, value in document.items() if name not in ("id", "name", "vms")}
+    return document
 
 
-def _text(value: Any) -> Any:
-    """A list as one text. An empty one must not come to mean everything."""
-    return (",".join(map(str, value)) or ",") if isinstance(value, list) else value
+def _read_policy(policy: Any) -> dict[str, Any]:
+    """Return the fields of a policy. Its rules are still as they were written."""
+    fields = without_missing(read_keys(policy, _POLICY_TYPES, {"group": "groups"}), ("groups", "default_in"))
+    if "groups" in fields:
+        fields["groups"] = read_words("groups", fields["groups"])
+    fields = {name: read_value(name, value, _POLICY_TYPES[name]) for name, value in fields.items()}
+    if len(fields.get("rules", ())) > MAX_RULES:
+        raise ValueError(
+            phrase(
+                "it has {count} rules, and the limit is {max_rules}; a rule can list many addresses",
+                count=len(fields["rules"]),
+                max_rules=MAX_RULES,
+            )
+        )
+    return fields

@@ -10,10 +10,12 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from girginosvm.core.codec import MAX_COMMAND_BYTES
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import NAME_PATTERN
 from girginosvm.core.host.network_types import Direction, IpProtocol, PacketRule, Verdict
-from girginosvm.core.host.networks import parse_prefix
+from girginosvm.core.host.networks import parse_prefix, parse_range
+from girginosvm.core.parsing import rule_fields
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
@@ -21,15 +23,16 @@ MAX_RULES: Final = 500
 MAX_GROUPS: Final = 16
 OWN_NETWORK: Final = "network"
 GROUP_PREFIX: Final = "group:"
-PORT_PROTOCOLS: Final = ("tcp", "udp", "sctp")
+PORT_PROTOCOLS: Final = rule_fields.PORT_PROTOCOLS
 Preset = Literal["open", "web", "db", "ssh-only", "locked"]
-_Addresses = Annotated[str, msgspec.Meta(max_length=65536)]
+_MAX_ADDRESS_CHARS: Final = 65536
+_Addresses = Annotated[str, msgspec.Meta(max_length=_MAX_ADDRESS_CHARS)]
 
 
 class FirewallRule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A rule. ``ports``: destination ports such as `80,443,8000-8100`. ``source`` (for `in`) or ``destination`` (for
-    `out`): addresses and networks separated by commas, `network` for the VM's own one, or `group:NAME` for the VMs of a
-    security group. Empty fields match everything."""
+    `out`): addresses, networks and ranges separated by commas, `network` for the VM's own one, or `group:NAME` for the
+    VMs of a security group. Empty fields match everything."""
 
     direction: Direction = "in"
     action: Verdict = "accept"
@@ -78,16 +81,17 @@ def invalid(pointer: str, reason: Message | str) -> Invalid:
 
 def normalize(rules: Iterable[FirewallRule]) -> tuple[FirewallRule, ...]:
     """The rules as they are stored. Raises Invalid for the first wrong one."""
-    result = []
+    result, room = [], MAX_COMMAND_BYTES
     for index, rule in enumerate(rules):
         try:
-            result.append(_normalize(rule))
+            result.append(_normalize(rule, min(room, _MAX_ADDRESS_CHARS)))
+            room -= len(result[-1].source or result[-1].destination)
         except ValueError as error:
             raise invalid(f"/rules/{index}", phrase("rule {index}: {reason}", index=index + 1, reason=error)) from error
     return tuple(result)
 
 
-def _normalize(rule: FirewallRule) -> FirewallRule:
+def _normalize(rule: FirewallRule, max_address_chars: int) -> FirewallRule:
     if rule.destination if rule.direction == "in" else rule.source:
         raise ValueError(
             phrase("one side is the VM itself: use source with the direction in, and destination with out")
@@ -97,16 +101,40 @@ def _normalize(rule: FirewallRule) -> FirewallRule:
     if (rule.source or rule.destination) and not rule.remote:
         raise ValueError(phrase("the list of addresses is empty; to match all, leave it out"))
     ports = ",".join(str(first) if first == last else f"{first}-{last}" for first, last in parse_ports(rule.ports))
-    remote = [_normalize_remote(text.lower()) for text in rule.remote]
+    remote = _normalize_remotes(rule.remote, max_address_chars)
     return msgspec.structs.replace(rule, ports=ports).with_remote(() if "any" in remote else remote)
 
 
-def _normalize_remote(text: str) -> str:
+def _normalize_remotes(texts: list[str], max_chars: int) -> list[str]:
+    """Return each address, network and name once. The limit counts the networks that ranges stand for."""
+    words = re.sub(r" ?[-\u2013] ?", "-", " ".join(texts).lower()).split()
+    remote, length = [], -1
+    for word in dict.fromkeys(words):
+        for text in _normalize_remote(word):
+            remote.append(text)
+            length += len(text) + 1
+        if length > max_chars:
+            raise ValueError(phrase("too many addresses; write whole networks in place of single addresses and ranges"))
+    return list(dict.fromkeys(remote))
+
+
+def _normalize_remote(text: str) -> list[str]:
     is_group = text.startswith(GROUP_PREFIX) and re.fullmatch(NAME_PATTERN, text.removeprefix(GROUP_PREFIX))
     if is_group or text in (OWN_NETWORK, "any"):
-        return text
-    prefix = parse_prefix(text)
-    return str(prefix[0] if prefix.num_addresses == 1 else prefix)
+        return [text]
+    prefixes: list[ipaddress.IPv4Network | ipaddress.IPv6Network]
+    if re.match(r"[0-9a-f]*[.:][0-9a-f.:]*-", text):
+        prefixes = list(ipaddress.summarize_address_range(*parse_range(text)))
+    elif re.match(r"[0-9a-f]*[.:]", text):
+        prefixes = [parse_prefix(text)]
+    else:
+        raise ValueError(
+            phrase(
+                "{value} is not an IP address, a network or a range; the other values are network, group:NAME and any",
+                value=repr(text[:60]),
+            )
+        )
+    return [str(prefix[0] if prefix.num_addresses == 1 else prefix) for prefix in prefixes]
 
 
 def parse_ports(text: str) -> tuple[tuple[int, int], ...]:

@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.commands import AddNetwork, ImportNetworks
-from girginosvm.features.network.definition import bridge_spec, define_network, invalid, network_spec
+from girginosvm.features.network.definition import bridge_spec, define_network, network_spec
 from girginosvm.features.network.load_desired import empty_routing
+from girginosvm.features.network.network_file import parse_networks
 from girginosvm.features.network.overlaps import find_overlap
 from girginosvm.features.network.plan import find_conflicts
 from girginosvm.features.network.records import all_networks
 from girginosvm.features.network.vpc import CreateVpc
-
-_MAX_IMPORTED: Final = 200
 
 
 async def check_network(context: NodeContext, command: AddNetwork, actor: Actor) -> AddNetwork:
@@ -52,45 +51,6 @@ async def read_networks(context: NodeContext, command: ImportNetworks, actor: Ac
     commands = await asyncio.to_thread(parse_networks, command.document, host_bridges, node_ids)
     checked = [await check_network(context, network, actor) for network in commands]
     return ImportNetworks(document=msgspec.json.encode(checked).decode())
-
-
-def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) -> list[AddNetwork]:
-    """Return the networks of a file. Raises Invalid with the number of the entry."""
-    from girginosvm.core.parsing.documents import describe_error, parse_document  # YAML is slow to import
-
-    commands, place = [], phrase("the file")
-    try:
-        document = parse_document(text)
-        entries = document if isinstance(document, list) else [document]
-        if not 0 < len(entries) <= _MAX_IMPORTED:
-            raise ValueError(phrase("it must list 1 to {max_imported} networks", max_imported=_MAX_IMPORTED))
-        for number, entry in enumerate(entries, 1):
-            place = phrase("entry {number}", number=number)
-            commands.append(_network(msgspec.convert(entry, dict[str, Any]), host_bridges, node_ids))
-    except (ValueError, Invalid, msgspec.ValidationError) as error:
-        reason = describe_error(error) if isinstance(error, msgspec.ValidationError) else getattr(error, "cause", error)
-        raise invalid(
-            "/document", phrase("no network was created: {place}: {reason}", place=place, reason=reason)
-        ) from error
-    return commands
-
-
-def _network(entry: dict[str, Any], host_bridges: set[str], node_ids: dict[str, str]) -> AddNetwork:
-    limits = msgspec.convert(entry.pop("range", "") or {}, dict[str, str])
-    fields = {name: value for name, value in entry.items() if value} | {f"range_{end}": limits[end] for end in limits}
-    for name, value in fields.items():
-        if name in ("dns", "addresses") and isinstance(value, str):
-            fields[name] = value.replace(",", " ").split()
-        elif name in ("kind", "firewall", "slaac"):
-            fields[name] = {"yes": "true", "no": "false"}.get(str(value).lower(), str(value).lower())
-    command = msgspec.convert(fields, AddNetwork, strict=False)
-    if command.node and command.node not in node_ids:
-        raise ValueError(phrase("there is no node {node}", node=command.node))
-    is_routed = "kind" not in fields and (command.cidr or command.cidr6) and not command.vlan
-    kind = "routed" if is_routed and command.bridge not in host_bridges else command.kind
-    command = msgspec.structs.replace(command, kind=kind, node=node_ids.get(command.node, ""))
-    command.validate()
-    return command
 
 
 HANDLERS: Final[dict[type, object]] = {AddNetwork: check_network, CreateVpc: check_vpc, ImportNetworks: read_networks}

@@ -1,5 +1,6 @@
 """Validation errors are described for users, without type names and regular expressions."""
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,6 +11,7 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.texts.sentence_parser import parse_sentence
 from girginosvm.features.auth.commands import CreateUser
+from girginosvm.features.firewall.commands import SetFirewall
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.http import decode
@@ -47,6 +49,26 @@ def validation_error(kind: type[Any], fields: dict[str, Any]) -> str:
 )
 def test_field_error_names_expected_and_actual_value(fields: dict[str, Any], message: str) -> None:
     assert validation_error(CreateVm, {**GOOD, **fields}) == message
+
+
+@pytest.mark.parametrize(
+    ("rule", "message"),
+    [
+        ({"action": "allow"}, "rules/0/action: invalid value 'allow'; expected accept or drop"),
+        ({"port": "22"}, "rules/0: unknown key 'port'; the keys are direction, action, protocol, ports, source"),
+    ],
+)
+def test_error_inside_a_field_lists_what_may_be_written(rule: dict[str, str], message: str) -> None:
+    with pytest.raises(Invalid, match=message):
+        decode.decode_request(SetFirewall, {"vm": "web01"}, {"rules": [rule]}, from_text=False)
+
+
+def test_commas_inside_texts_do_not_count_as_values() -> None:
+    rule = {"comment": 'a \\" b\\', "source": ",".join(f"10.0.{n // 250}.{n % 250}" for n in range(4000))}
+    command = decode.decode_body(SetFirewall, {"vm": "web01"}, json.dumps({"rules": [rule] * 3}).encode())
+    assert [len(each.remote) for each in command.rules or ()] == [4000] * 3
+    with pytest.raises(Invalid, match="too many values"):
+        decode.decode_body(SetFirewall, {"vm": "web01"}, json.dumps({"groups": ['\\"'] * 10_001}).encode())
 
 
 def test_short_password_is_not_repeated_in_error() -> None:

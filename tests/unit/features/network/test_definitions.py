@@ -7,7 +7,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.network.commands import AddNetwork, ImportNetworks, ReportNetwork
 from girginosvm.features.network.definition import define_network
-from girginosvm.features.network.handlers import parse_networks
+from girginosvm.features.network.network_file import parse_networks
 from girginosvm.features.network.vpc import CreateVpc
 from tests.support.member_records import FIRST, SECOND, add_member
 from tests.support.node_records import add_node, create_cluster, create_vm
@@ -31,7 +31,7 @@ def test_list_of_the_manual_is_routed_unless_the_host_has_its_bridge(host_bridge
 
 
 def test_file_is_taken_completely_or_not_at_all(engine):
-    with pytest.raises(Problem, match="entry 2: unknown field gatway"):
+    with pytest.raises(Problem, match="entry 2: unknown key 'gatway'"):
         parse_networks(POOLS + POOLS.replace("gateway", "gatway"), set(), {})
     networks = parse_networks(POOLS + POOLS.replace("pub-eu", "two").replace("routed", "two"), set(), {})
     with pytest.raises(Problem, match="overlaps"):

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import functools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from msgspec import inspect
+
 from girginosvm.core.texts.messages import MESSAGES, Message, message
+from girginosvm.core.texts.phrases import phrase
 
 _BOUND: Final = re.compile(r"Expected `(?:int|float)(?: \| null)?` (>=|<=) (-?[\d.]+)")
 _LENGTH: Final = re.compile(r"Expected `(\w+)(?: \| null)?` of length (>=|<=) (\d+)")
 _TYPE: Final = re.compile(r"Expected `([\w| ]+)`(?:, got `(\w+)`)?")
+_UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(.*)`", re.DOTALL)
 _MAX_VALUE_CHARS: Final = 40
 # Descriptions of expected values, by their English text.
 _EXPECTED_VALUES: Final = {text: code for code, text in MESSAGES.items() if code.startswith("wants.")}
@@ -33,12 +38,46 @@ def describe_validation_error(error: str, value: Any, metadata: Mapping[str, Any
         return _wrong_value(expected) if metadata.get("secret") else _wrong_format(expected, value)
     if error.startswith("Invalid enum value") and metadata.get("choices"):
         return _wrong_format(_join_alternatives(metadata["choices"]), value)
+    if (match := _UNKNOWN_FIELD.fullmatch(error)) and metadata.get("keys"):
+        return unknown_key(match[1], metadata["keys"])
     if match := _TYPE.fullmatch(error):
         expected = _join_alternatives([_type_name(kind) for kind in match[1].split(" | ")])
         if not match[2]:
             return _wrong_value(expected)
         return message("fault.kind", wants=_expected_value(expected), was=_expected_value(_type_name(match[2])))
     return error
+
+
+def unknown_key(name: str, keys: Iterable[str]) -> Message:
+    """Return the message for a key that an object cannot have."""
+    return phrase("unknown key {name}; the keys are {keys}", name=repr(name[:_MAX_VALUE_CHARS]), keys=", ".join(keys))
+
+
+@functools.lru_cache(maxsize=256)
+def describe_type(value_type: Any, path: tuple[str, ...] = ()) -> Mapping[str, Any]:
+    """Return the metadata of a type for ``describe_validation_error``, with its ``type`` if that is int or bool.
+
+    A list is described by its entries. ``path`` names a field inside the type; ``keys`` are the fields of a struct.
+    """
+    return _describe(inspect.type_info(value_type), path)
+
+
+def _describe(info: inspect.Type, path: tuple[str, ...]) -> dict[str, Any]:
+    match info:
+        case inspect.Metadata():
+            return _describe(info.type, path) | ({} if path else info.extra or {})
+        case inspect.UnionType():
+            return {name: value for member in info.types for name, value in _describe(member, path).items()}
+        case inspect.CollectionType():
+            return _describe(info.item_type, path)
+        case inspect.StructType():
+            fields = {field.encode_name: field.type for field in info.fields}
+            return _describe(fields[path[0]], path[1:]) if path and path[0] in fields else {"keys": tuple(fields)}
+        case inspect.LiteralType():
+            return {"choices": tuple(map(str, info.values))}
+        case inspect.IntType() | inspect.BoolType():
+            return {"type": "int" if isinstance(info, inspect.IntType) else "bool"}
+    return {}
 
 
 def _join_alternatives(texts: Sequence[str]) -> str:

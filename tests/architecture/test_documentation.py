@@ -84,3 +84,18 @@ def test_configuration_page_lists_every_setting_with_its_default() -> None:
     assert {name: documented[name] for name, value in expected.items() if value} == {
         name: value for name, value in expected.items() if value
     }
+
+
+# Commands that destroy data or take something away, and those that may stand beside them.
+DESTRUCTIVE = re.compile(r" (delete|destroy|rm|remove|revert|rebuild|release|demote|reset|recover)\b(?!-)")
+HARMLESS = re.compile(r" (list|show|stop)\b")
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.relative_to(ROOT).as_posix())
+def test_example_that_destroys_something_stands_alone_and_asks(page: Path) -> None:
+    """Readers paste whole blocks. Clean-up for the test of the examples belongs in that test."""
+    for block in re.findall(r"^```(?:sh|console)\n(.*?)^```", page.read_text(encoding="utf-8"), re.M | re.S):
+        lines = [line.partition(" #")[0] for line in block.splitlines() if line.startswith(PROGRAMS)]
+        assert [line for line in lines if "--yes" in line.split()] == []
+        if any(DESTRUCTIVE.search(line) for line in lines):
+            assert [line for line in lines if not DESTRUCTIVE.search(line) and not HARMLESS.search(line)] == []

@@ -21,6 +21,19 @@ GIRGINOSVM = """#!/bin/sh
 {python} -m girginosvm "$@" || {{ code=$?; [ "$1:$code" = doctor:1 ] || exit $code; }}
 """
 PAGE_TIMEOUT_S = 60
+# These commands ask a reader before they act. Without a terminal they need `--yes`.
+ASKING_COMMANDS = ("girginosvm vm disk rm ", "girginosvm retention set ")
+# What each page leaves behind, and later pages do not expect.
+CLEAN_UP = {
+    "addresses.md": ["ipam release servers 192.0.2.150"],
+    "firewall.md": ["vm delete shop01 --force --purge --yes"],
+    "images.md": ["image rm rocky-10"],
+    "networking.md": ["net pool rm lab", "vpc rm acme-net"],
+    "plans.md": ["vm delete shop01 --purge"],
+    "processors.md": ["cpu-model reset"],
+    "snapshots.md": ["vm snapshot rm web01 --name pre-upgrade", "vm delete test01 --force --purge"],
+    "storage.md": ["storage pool rm fast"],
+}
 
 
 def list_pages() -> list[Path]:
@@ -30,14 +43,15 @@ def list_pages() -> list[Path]:
 
 
 def create_script(page: Path) -> str:
-    """The examples of a page as one script, which prints the line number of each block before it runs."""
+    """The examples of a page as one script, with its clean-up. It prints the line number of each block."""
     script, is_example = ["set -euo pipefail"], False
     for number, line in enumerate(page.read_text(encoding="utf-8").splitlines(), 1):
         if line.startswith("```"):
             is_example = line == "```console"
             script += [f"echo '{page.name}, example in line {number}' >&2"] * is_example
         elif is_example:
-            script.append(line)
+            script.append(f"{line} --yes" if line.startswith(ASKING_COMMANDS) else line)
+    script += [f"girginosvm {command}" for command in CLEAN_UP.get(page.name, ())]
     return "\n".join(script) + "\n"
 
 

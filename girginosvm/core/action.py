@@ -110,9 +110,13 @@ class Query(Request, frozen=True, kw_only=True):
 
     ``etag_rows`` lists the rows that an object consists of, as (table, column with its id). The column is
     ``SINGLETON_KEY`` if the path names no id. A write with ``If-Match`` is checked against these rows.
+
+    ``computes_long``: ``fetch`` may spend much time outside of SQL. Only SQL can be interrupted, so such a query never
+    runs on the event loop.
     """
 
     etag_rows: ClassVar[tuple[tuple[str, str], ...]] = ()
+    computes_long: ClassVar[bool] = False
 
     @abstractmethod
     def fetch(self, reader: Any) -> object:

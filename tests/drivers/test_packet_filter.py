@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import socket
 import subprocess
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import aclosing
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import pytest
 
+from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import BridgeSpec, FirewallSpec, InterfaceFilter, PacketRule
 from girginosvm.hypervisor.fake.network import FakeFilter
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
+from girginosvm.hypervisor.net.nftables import Tables, list_objects
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.network_drivers import PacketFilter
 from girginosvm.hypervisor.process import run_checked
@@ -230,7 +234,8 @@ async def test_changed_rule_applies_at_once(guest: BridgedGuest) -> None:
 async def test_no_frame_is_lost_or_leaked_while_rules_change_and_the_agent_restarts(guest: BridgedGuest) -> None:
     def rules(n: int) -> tuple[InterfaceFilter, ...]:
         blocked, accepted = PacketRule("out", "drop", "udp", ((25, 25 + n % 9),)), PacketRule("out", "accept")
-        own = InterfaceFilter("gvm1", MAC, (IP, IP6), FirewallSpec((blocked, accepted), "br0", 1), n)
+        padding = (PacketRule("out", "drop", "sctp"),) * (20 if n % 5 < 3 else 0)  # long lists have shared chains
+        own = InterfaceFilter("gvm1", MAC, (IP, IP6), FirewallSpec((*padding, blocked, accepted), "br0", 1), n)
         others = (
             InterfaceFilter("gvm18", OTHER_MAC, (OTHER_IP,), own.firewall),
             InterfaceFilter("gvm19", OTHER_MAC, ()),
@@ -257,3 +262,115 @@ async def test_no_frame_is_lost_or_leaked_while_rules_change_and_the_agent_resta
     finally:
         stop.set()
     assert await sender == set()
+
+
+SENTINEL_RULE = PacketRule("out", "accept", "udp", ((7, 7),))
+
+
+def with_groups(tap: str, *groups: tuple[PacketRule, ...], revision: int = 1) -> InterfaceFilter:
+    """A filter whose firewall accepts the sentinel, has these groups, and drops what else the guest sends."""
+    rules = (SENTINEL_RULE, *sum(groups, ()), PacketRule("out", "drop"))
+    return InterfaceFilter(
+        tap, MAC, (IP, IP6), FirewallSpec(rules, "br0", 1, sections=(1, *map(len, groups))), revision
+    )
+
+
+def partners(count: int, *, addresses: int = 2, first_port: int = 1000) -> tuple[PacketRule, ...]:
+    def remote(n: int) -> tuple[str, ...]:
+        return tuple(f"10.{k}.{n >> 8}.{n & 255}/32" for k in range(addresses))
+
+    return tuple(PacketRule("out", "accept", "udp", ((first_port + n,) * 2,), remote(n)) for n in range(count))
+
+
+def datagram(address: str, port: int) -> bytes:
+    if ":" not in address:
+        return ethernet_frame(MAC, 0x800, udp_packet(IP, address, 9, port))
+    header = bytes.fromhex("6000000000081140") + ip_address(IP6).packed + ip_address(address).packed
+    return ethernet_frame(MAC, 0x86DD, header + bytes([0, 9, port >> 8, port & 255, 0, 8, 0, 0]))
+
+
+async def names_of(kind: str) -> list[str]:
+    return [item[kind]["name"] for item in await list_objects("table", "bridge", "girginosvm") if kind in item]
+
+
+@pytest.mark.host
+async def test_first_matching_rule_decides_and_counts_whatever_the_length_of_its_lists(guest: BridgedGuest) -> None:
+    rng = random.Random(1)
+
+    def address(number: int) -> str:
+        return str(ip_address("2001:db8:2::" if number % 2 else "10.0.0.0") + number // 2)
+
+    def rule(addresses: int, ports: int) -> PacketRule:
+        remote = tuple(str(ip_network(address(n))) for n in rng.sample(range(4000), addresses))
+        ranges = tuple((n, n + n // 2 % 2) for n in sorted(rng.sample(range(100, 1100, 2), ports)))
+        return PacketRule("out", rng.choice(("accept", "drop")), "udp", ranges, remote or None)
+
+    long = tuple(rule(*sizes) for sizes in ((2, 5), (40, 20), (90, 45), (700, 3), (0, 25), (5, 0), (1200, 400)))
+    spec = with_groups("gvm1", (rule(3, 2),), long[:4], long[4:])
+    packet_filter, expected = NftPacketFilter(), dict.fromkeys(range(1, len(spec.firewall.rules)), 0)
+    await packet_filter.apply((spec, SECOND_RULE))
+    for near in spec.firewall.rules[1:] * 40:
+        remote = ip_address(rng.choice(near.remote or ["10.0.0.9/32"]).partition("/")[0]) + rng.choice((-1, 0, 0, 1))
+        port = rng.choice(rng.choice(near.ports or [(500, 500)])) + rng.choice((-1, 0, 0, 1))
+        position, decider = next(
+            (position, each)
+            for position, each in enumerate(spec.firewall.rules)
+            if (each.remote is None or f"{remote}/{remote.max_prefixlen}" in each.remote)
+            and (not each.ports or any(first <= port <= last for first, last in each.ports))
+        )
+        expected[position] += 1
+        assert guest.passes(datagram(str(remote), port)) == (decider.action == "accept"), (remote, port, position)
+    counters = await packet_filter.counters("gvm1")
+    assert all(expected.values())
+    assert {position: counters[position][0] for position in expected} == expected
+
+
+@pytest.mark.host
+async def test_vms_share_the_rules_of_a_group_but_not_its_counters(guest: BridgedGuest) -> None:
+    packet_filter, group = NftPacketFilter(), partners(500)
+    filters = tuple(with_groups(f"gvm{n}", group) for n in (1, *range(3, 40)))
+    await packet_filter.apply(filters)
+    listing = await run_checked("nft", "list table bridge girginosvm", max_bytes=1 << 24)
+    assert listing.count("udp dport 1499 ") == 1
+    assert guest.passes(datagram("10.1.1.243", 1499))
+    assert [(await packet_filter.counters(tap))[500][0] for tap in ("gvm1", "gvm3")] == [1, 0]
+    await packet_filter.apply((filters[0], *filters[2:]))
+    assert (await packet_filter.counters("gvm1"))[500][0] == 1
+    await packet_filter.apply((with_groups("gvm1", group, revision=2), *filters[2:]))
+    assert (await packet_filter.counters("gvm1"))[500][0] == 0
+
+
+@pytest.mark.host
+async def test_many_large_firewalls_are_written_in_small_transactions_without_anonymous_sets(
+    namespace: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scripts, write = [], Tables.write
+
+    async def record(self: Tables, script: str, *, is_complete: bool) -> None:
+        scripts.append(script)
+        await write(self, script, is_complete=is_complete)
+
+    monkeypatch.setattr(Tables, "write", record)
+    filters = tuple(with_groups(f"gvm{n}", partners(500, addresses=5, first_port=n + 10)) for n in range(8))
+    await NftPacketFilter().apply(filters)
+    assert max(script.count(" dport ") for script in scripts) <= 2000
+    assert not [line for script in scripts for line in script.splitlines() if " goto " in line and "{" in line]
+
+
+@pytest.mark.host
+async def test_unused_chains_and_sets_are_deleted_also_after_a_refusal_and_a_restart(guest: BridgedGuest) -> None:
+    def filters(first_port: int) -> tuple[InterfaceFilter, ...]:
+        return (with_groups("gvm1", partners(2, addresses=250, first_port=first_port)), SECOND_RULE)
+
+    packet_filter = NftPacketFilter()
+    await packet_filter.apply(filters(1000))
+    counts = len(await names_of("chain")), len(await names_of("set"))
+    refused = with_groups("gvm3", (PacketRule("out", "accept", "udp", ((70_000, 70_000),)),))
+    with pytest.raises(HostError):
+        await packet_filter.apply((*filters(2000), refused))
+    assert [guest.passes(datagram("10.7.0.0", port)) for port in (1000, 2000)] == [True, False]
+    for driver, port in ((packet_filter, 3000), (NftPacketFilter(), 4000)):
+        await driver.apply(filters(port))
+        assert [guest.passes(datagram("10.7.0.0", each)) for each in (1000, port)] == [False, True]
+        assert (len(await names_of("chain")), len(await names_of("set"))) == counts
+        assert await driver.observe() == filters(port)

@@ -48,6 +48,7 @@ FORBIDDEN = {
     "a spoofed ARP sender address": ethernet_frame(MAC, 0x806, arp_packet(MAC, OTHER_IP)),
     "a spoofed ARP sender MAC": ethernet_frame(MAC, 0x806, arp_packet(OTHER_MAC, IP)),
     "a gratuitous ARP for another address": ethernet_frame(MAC, 0x806, arp_packet(MAC, OTHER_IP, OTHER_IP)),
+    "an ARP probe for another address": ethernet_frame(MAC, 0x806, arp_packet(MAC, "0.0.0.0", OTHER_IP)),
     "a router advertisement": ethernet_frame(MAC, 0x86DD, ROUTER_ADVERTISEMENT_PACKET),
     "a DHCP server's answer": ethernet_frame(MAC, 0x800, udp_packet(IP, "255.255.255.255", 67, 68)),
     "a DHCP answer from another port": ethernet_frame(MAC, 0x800, udp_packet(IP, "255.255.255.255", 1067, 68)),
@@ -149,6 +150,8 @@ FORBIDDEN_DUAL_STACK = FORBIDDEN | {
     "a neighbour advertisement as a fragment": ipv6(bytes([58, 0, 0, 0, 0, 0, 0, 1]) + discovery(136, OTHER_IP6), 44),
     "a neighbour solicitation from another address": ipv6(discovery(135, IP6, MAC), source=OTHER_IP6),
     "a neighbour solicitation with another MAC": ipv6(discovery(135, OTHER_IP6, OTHER_MAC)),
+    "a check for a duplicate of another address": ipv6(discovery(135, OTHER_IP6), source="::"),
+    "a check for a duplicate of the router's address": ipv6(discovery(135, "fe80::1"), source="::"),
     "a router advertisement from its own address": ipv6(ROUTER_ADVERTISEMENT, source=LINK_LOCAL),
     "a router advertisement behind an option": ipv6(OPTIONS + ROUTER_ADVERTISEMENT, 0, LINK_LOCAL),
     "a router advertisement behind a priority tag": tagged(ipv6(ROUTER_ADVERTISEMENT), (0x8100, 0)),
@@ -162,4 +165,5 @@ ALLOWED_DUAL_STACK = ALLOWED | {
     "a neighbour solicitation": ipv6(discovery(135, OTHER_IP6, MAC)),
     "a neighbour advertisement": ipv6(discovery(136, IP6, MAC)),
     "a check for a duplicate address": ipv6(discovery(135, IP6), source="::"),
+    "a check for a duplicate link-local address": ipv6(discovery(135, LINK_LOCAL), source="::"),
 }

@@ -331,6 +331,8 @@ export default {
   "{event_count} events before that are unchanged": "ondan önceki {event_count} olay değişmemiş",
   "invalid value of `after`: use the `next` of the previous answer": "`after` değeri geçersiz: önceki yanıttaki `next` değerini kullanın",
   // features/firewall
+  "security group {name} would have {size} addresses and ports, and the limit is {limit}; combine addresses into networks, or remove rules": "{name} güvenlik grubunda {size} adres ve port olurdu, sınır ise {limit}; adresleri ağlarda birleştirin ya da kural silin",
+  "the firewall of VM {name} would have {size} addresses and ports with its groups, and the limit is {limit}; combine addresses into networks, or remove rules": "{name} sanal makinesinin güvenlik duvarında gruplarıyla birlikte {size} adres ve port olurdu, sınır ise {limit}; adresleri ağlarda birleştirin ya da kural silin",
   "the time to confirm must be from 1s to 24h": "onay süresi 1s ile 24h arasında olmalı",
   "the rules are missing or the file is empty; use --file, --rule or --group": "kurallar verilmedi ya da dosya boş; --file, --rule ya da --group kullanın",
   "the firewall of VM {vm_name} was changed meanwhile": "{vm_name} sanal makinesinin güvenlik duvarı bu arada değiştirildi",

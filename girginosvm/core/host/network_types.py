@@ -28,11 +28,12 @@ class PacketRule(msgspec.Struct, frozen=True, cache_hash=True):
     remote: tuple[str, ...] | None = None
 
 
-class FirewallSpec(msgspec.Struct, frozen=True):
+class FirewallSpec(msgspec.Struct, frozen=True, cache_hash=True):
     """The firewall of an interface. The first rule that matches a new connection decides.
 
     Connections are tracked in the ``zone`` of the bridge, since networks may have the same addresses.
     ``adopts_connections``: the VM has just arrived, with TCP connections that this host has not seen yet.
+    ``sections`` divides the rules into parts that other firewalls may have too: it has the length of each but the last.
     """
 
     rules: tuple[PacketRule, ...]
@@ -40,6 +41,7 @@ class FirewallSpec(msgspec.Struct, frozen=True):
     zone: int
     is_vpc: bool = False
     adopts_connections: bool = False
+    sections: tuple[int, ...] = ()
 
 
 class GatewayPin(msgspec.Struct, frozen=True):

@@ -149,6 +149,8 @@ class Executor:
             reader.viewpoint, reader.role = viewpoint, actor.role
             return Result(value=self._resolve_names(query, reader).fetch(reader), index=reader.applied_index)
 
+        if query.computes_long:
+            return await self._readers.read(fetch)
         # The result depends on the query, the database, the viewpoint and the role only. Large pages would take too
         # much memory.
         cacheable = getattr(query, "limit", 0) <= _MAX_CACHED_ROWS

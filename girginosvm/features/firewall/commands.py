@@ -23,6 +23,7 @@ from girginosvm.features.firewall.rules import (
     Preset,
     invalid,
 )
+from girginosvm.features.firewall.size_limit import require_room_in_firewall
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.timestamps import rfc3339
@@ -54,6 +55,7 @@ def _change(tx: Tx, firewall: VmFirewall, policy: FirewallPolicy, confirm_within
         raise invalid("/confirm_within", str(error)) from error
     if confirm_within and not 0 < seconds <= 86_400:
         raise invalid("/confirm_within", phrase("the time to confirm must be from 1s to 24h"))
+    require_room_in_firewall(tx, firewall.vm_name, firewall.policy_at(tx.log_time_ms), policy)
     previous, expires_at_ms = (firewall.confirmed_policy, tx.log_time_ms + seconds * 1000) if seconds else (OPEN, 0)
     service.store(tx, firewall.vm, policy, previous=previous, expires_at_ms=expires_at_ms)
     text = event_text("vm.firewall-set", name=firewall.vm_name)

@@ -13,6 +13,7 @@ from girginosvm.features.firewall.commands import Document, Rules
 from girginosvm.features.firewall.records import StoredGroup, group_named
 from girginosvm.features.firewall.rules import FirewallRule, invalid, named_groups
 from girginosvm.features.firewall.service import require_groups
+from girginosvm.features.firewall.size_limit import require_room_in_group
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
@@ -126,12 +127,13 @@ class SetGroup(Command, frozen=True, kw_only=True):
                 "/rules",
                 phrase("security group {name} exists; give its new rules with --file or --rule", name=self.name),
             )
+        require_room_in_group(tx, self.name, self.rules or ())
         group, rules = existing.id if existing else tx.new_id(), msgspec.json.encode(self.rules or ()).decode()
         tx.execute(
             "INSERT INTO security_group VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET rules = excluded.rules",
             (group, tx.index, self.name, rules),
         )
-        require_groups(tx, named_groups(self.rules or ()))
+        require_groups(tx, dict.fromkeys(named_groups(self.rules or ())))
         count = tx.execute(
             "UPDATE firewall SET revision = revision + 1 WHERE vm IN "
             "(SELECT vm FROM security_group_use WHERE name = ? AND is_member)",

@@ -7,13 +7,14 @@ import msgspec
 from girginosvm.core.action import AgentRequest, Query, action
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.host.address_ranges import contains
 from girginosvm.core.host.network_types import Direction, PacketRule
 from girginosvm.core.host.networks import parse_address
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service
 from girginosvm.features.firewall.effective_rules import EffectiveRules
-from girginosvm.features.firewall.rules import PORT_PROTOCOLS, FirewallPolicy, matches
+from girginosvm.features.firewall.rules import PORT_PROTOCOLS, FirewallPolicy, FirewallRule, parse_ports
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.state.reader import Reader
 
@@ -102,6 +103,7 @@ class ShowObservedFirewall(AgentRequest, frozen=True, kw_only=True):
 class CheckPacket(Query, frozen=True, kw_only=True):
     """Names the rule that decides. No packet is sent."""
 
+    computes_long = True
     vm: VmRef
     remote: Annotated[str, field("IP address of the other side.", max_length=45)]
     port: Annotated[int, field("Destination port.", ge=0, le=65535)] = 0
@@ -124,9 +126,17 @@ class CheckPacket(Query, frozen=True, kw_only=True):
             return PacketVerdict(False, 0, "anti-spoofing")
         effective = EffectiveRules(reader)
         return next(
-            PacketVerdict(rule.action == "accept", index + 1, effective.with_origins(policy)[index][0])
-            for index, rule in enumerate(effective.for_host(policy, nic.network.id))
-            if matches(rule, self.direction, self.protocol, self.port, remote)
+            PacketVerdict(rule.action == "accept", number, origin)
+            for number, (origin, rule) in enumerate(effective.with_origins(policy), 1)
+            if self._has_service(rule)
+            and (not rule.remote or contains(effective.remote_addresses(rule, nic.network.id), remote))
+        )
+
+    def _has_service(self, rule: FirewallRule) -> bool:
+        return (
+            rule.direction == self.direction
+            and rule.protocol in ("any", self.protocol)
+            and (not rule.ports or any(first <= self.port <= last for first, last in parse_ports(rule.ports)))
         )
 
 

@@ -14,7 +14,7 @@ from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls
-from girginosvm.features.firewall.effective_rules import EffectiveRules
+from girginosvm.features.firewall.effective_rules import EffectiveRules, Expansions
 from girginosvm.features.firewall.records import NO_FIREWALL, StoredFirewall
 from girginosvm.features.firewall.rules import OPEN
 from girginosvm.features.network.load_desired import expected_interfaces
@@ -55,15 +55,26 @@ def _halves(vms: list[str]) -> list[list[str]]:
 
 
 class FirewallReconciler:
-    """Writes the filters of all interfaces. All changes of a round are one transaction in the kernel."""
+    """Writes the filters of all interfaces. All changes of a round take effect at once in the kernel."""
 
     name = "firewall"
-    watched_tables = ("firewall", "security_group", "network", "vm", "vm_nic", "vm_migration", "replica")
+    watched_tables = (
+        "firewall",
+        "security_group",
+        "network",
+        "vm",
+        "vm_nic",
+        "vm_migration",
+        "replica",
+        "member",
+        "node",
+    )
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._adopts_until_ms: dict[str, int] = {}
+        self._expansions = Expansions()
         self._is_written = False
         self._refused: set[InterfaceFilter] = set()
 
@@ -152,7 +163,7 @@ class FirewallReconciler:
 
     def _load(self, reader: Reader) -> _Desired:
         node, now_ms = self._context.node, self._context.log_clock.now_ms(reader.log_time_ms)
-        nics, effective = expected_interfaces(reader, node), EffectiveRules(reader)
+        nics, effective = expected_interfaces(reader, node), EffectiveRules(reader, self._expansions)
         vms = msgspec.json.encode([nic.vm for nic in nics]).decode()
         firewalls = {firewall.vm: firewall for firewall in reader.load(_Firewall, _FIREWALLS, (vms, node))}
         arriving = reader.column(
@@ -164,9 +175,10 @@ class FirewallReconciler:
         for nic in nics:
             firewall, network, spec = firewalls.get(nic.vm, NO_FIREWALL), nic.network, None
             if (policy := firewall.policy_at(now_ms)) != OPEN:
-                rules, adopts = effective.for_host(policy, network.id), nic.vm in self._adopts_until_ms
-                spec = FirewallSpec(rules, network.bridge, network.number, network.kind == "vpc", adopts)
+                (rules, sections), adopts = effective.for_host(policy, network.id), nic.vm in self._adopts_until_ms
+                spec = FirewallSpec(rules, network.bridge, network.number, network.kind == "vpc", adopts, sections)
             filters[InterfaceFilter(nic.tap, nic.mac, nic.assigned, spec, firewall.revision)] = nic.vm
+        self._expansions.forget_unused()
         return _Desired(filters, firewalls, nics, now_ms)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -13,7 +12,7 @@ import msgspec
 from girginosvm.core.codec import MAX_COMMAND_BYTES
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import NAME_PATTERN
-from girginosvm.core.host.network_types import Direction, IpProtocol, PacketRule, Verdict
+from girginosvm.core.host.network_types import Direction, IpProtocol, Verdict
 from girginosvm.core.host.networks import parse_prefix, parse_range
 from girginosvm.core.parsing import rule_fields
 from girginosvm.core.texts.messages import Message
@@ -159,24 +158,3 @@ def parse_ports(text: str) -> tuple[tuple[int, int], ...]:
 def named_groups(rules: Iterable[FirewallRule]) -> list[str]:
     """The security groups whose VMs these rules match."""
     return [text.removeprefix(GROUP_PREFIX) for rule in rules for text in rule.remote if text.startswith(GROUP_PREFIX)]
-
-
-@lru_cache(maxsize=16384)
-def to_packet_rule(rule: FirewallRule, remote: tuple[str, ...]) -> PacketRule:
-    """The rule for the host. ``remote`` has addresses in place of names."""
-    ipv4 = ipaddress.collapse_addresses(ipaddress.IPv4Network(text) for text in remote if ":" not in text)
-    ipv6 = ipaddress.collapse_addresses(ipaddress.IPv6Network(text) for text in remote if ":" in text)
-    networks = tuple(map(str, (*ipv4, *ipv6))) if rule.remote else None
-    return PacketRule(rule.direction, rule.action, rule.protocol, parse_ports(rule.ports), networks)
-
-
-def matches(rule: PacketRule, direction: str, protocol: str, port: int, remote: str) -> bool:
-    """Whether a rule decides about the first packet of this connection."""
-    return (
-        rule.direction == direction
-        and rule.protocol in ("any", protocol)
-        and (not rule.ports or any(first <= port <= last for first, last in rule.ports))
-        and (
-            rule.remote is None or any(ipaddress.ip_address(remote) in ipaddress.ip_network(net) for net in rule.remote)
-        )
-    )

@@ -104,8 +104,6 @@ def policy_without_groups(reader: Reader, vm: str) -> FirewallPolicy | None:
     for _, rule in effective.with_origins(policy)[:-2]:
         if not named_groups([rule]):
             rules.append(rule)
-        elif found := [
-            item for text in rule.remote for nic in nics for item in effective.addresses(text, nic.network.id)
-        ]:
+        elif found := [address for nic in nics for address in effective.remote_addresses(rule, nic.network.id)]:
             rules.append(rule.with_remote(dict.fromkeys(found)))
     return msgspec.structs.replace(policy, rules=tuple(rules), groups=())

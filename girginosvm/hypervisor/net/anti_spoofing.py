@@ -56,8 +56,9 @@ def rules_of(spec: InterfaceFilter) -> list[str]:
         rules += ["ether type ip accept", "ether type ip6 accept", f"{arp} accept"]
     if ipv4 := [prefix for prefix in prefixes if isinstance(prefix, ipaddress.IPv4Network)]:
         rules += [f"ether type ip ip saddr {prefix} accept" for prefix in ipv4]
-        # 0.0.0.0: address probes (RFC 5227, 2.1.1)
-        rules += [f"{arp} arp saddr ip {address} accept" for address in (*ipv4, "0.0.0.0")]
+        rules += [f"{arp} arp saddr ip {prefix} accept" for prefix in ipv4]
+        # A guest that sees a probe for its address while it probes itself gives the address up (RFC 5227, 2.1.1).
+        rules += [f"{arp} arp saddr ip 0.0.0.0 arp daddr ip {prefix} accept" for prefix in ipv4]
         rules.append("ether type ip ip saddr 0.0.0.0 ip daddr 255.255.255.255 udp sport 68 udp dport 67 accept")
     if ipv6 := [prefix for prefix in prefixes if isinstance(prefix, ipaddress.IPv6Network)]:
         rules += _ipv6_rules(mac, [*ipv6, ipaddress.IPv6Network(eui64_address("fe80::/64", spec.mac))])
@@ -72,6 +73,7 @@ def _ipv6_rules(mac: str, prefixes: list[ipaddress.IPv6Network]) -> list[str]:
     )
     return [
         f"ether type ip6 icmpv6 type nd-neighbor-advert {other_target} drop",
+        f"ether type ip6 ip6 saddr :: icmpv6 type nd-neighbor-solicit {other_target} drop",  # RFC 4862, 5.4.3
         f"{_NEIGHBOUR_DISCOVERY} @th,192,8 1-2 @th,208,48 != {mac} drop",  # the option with a MAC address
         "ether type ip6 jump assigned_ipv6",
         *(f"ether type ip6 ip6 saddr {prefix} accept" for prefix in prefixes),

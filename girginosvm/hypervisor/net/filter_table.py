@@ -13,14 +13,14 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
-from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks, tracking_rules
+from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks, shared_rules, tracking_rules
 from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS
 from girginosvm.hypervisor.net.nftables import chain, hook, replace_rules
 from girginosvm.hypervisor.net.tracking_rules import Tracking
 
 NAME: Final = "girginosvm"
-_TABLE: Final = f"bridge {NAME}"
-_MAPS: Final = ("taps", "firewalls_in", "firewalls_out")
+TABLE: Final = f"bridge {NAME}"
+MAPS: Final = ("taps", "firewalls_in", "firewalls_out")
 _FROM_GUEST: Final = f"meta mark & {marks.GUEST:#x} != 0"
 _CHAINS: Final = anti_spoofing.SHARED_CHAINS | {
     "guests": [anti_spoofing.SHARED_RULE, "iifname vmap @taps", "drop"],
@@ -52,19 +52,25 @@ class FilterTable(msgspec.Struct):
     inet: str = ""
 
 
-def build(filters: Iterable[InterfaceFilter], firewalls: Iterable[FirewallSpec], tracking: Tracking) -> FilterTable:
-    """Return the chains of these filters, with the shared ones. ``firewalls`` are those of all taps."""
+def build(
+    filters: Iterable[InterfaceFilter],
+    firewalls: Iterable[FirewallSpec],
+    tracking: Tracking,
+    shared: shared_rules.SharedRules,
+) -> FilterTable:
+    """Return the chains of these filters, with the common ones. ``firewalls`` are those of all taps."""
     firewalls = list(firewalls)
-    shared, inet = tracking_rules.zone_chains(firewalls, tracking)
-    shared["always"] = firewall_rules.always_accepted(tracking) if firewalls else []
+    common, inet = tracking_rules.zone_chains(firewalls, tracking)
+    common["always"] = firewall_rules.always_accepted(tracking) if firewalls else []
     table = FilterTable(
-        _CHAINS | shared, inet=chain("loose_taps", _OUTSIDE_BRIDGE) + chain("input", _HOST_INPUT) + inet
+        _CHAINS | shared_rules.VERDICT_CHAINS | common,
+        inet=chain("loose_taps", _OUTSIDE_BRIDGE) + chain("input", _HOST_INPUT) + inet,
     )
     for spec in filters:
         chains = {("taps", f"tap_{spec.tap}"): anti_spoofing.rules_of(spec)}
         if spec.firewall is not None:
-            chains["firewalls_in", f"in_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "in")
-            chains["firewalls_out", f"out_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "out")
+            chains["firewalls_in", f"in_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "in", shared)
+            chains["firewalls_out", f"out_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "out", shared)
         for (map_name, name), lines in chains.items():
             table.chains[name], table.jumps[map_name, spec.tap] = lines, name
     return table
@@ -76,31 +82,32 @@ def script(before: FilterTable, after: FilterTable, *, rewritten: Iterable[str] 
     changed = [name for name, lines in after.chains.items() if name in forced or before.chains.get(name) != lines]
     deleted = sorted(before.chains.keys() - after.chains.keys())
     lines = [
-        f'delete element {_TABLE} {map_name} {{ "{tap}" }}'
+        f'delete element {TABLE} {map_name} {{ "{tap}" }}'
         for (map_name, tap), name in before.jumps.items()
         if after.jumps.get((map_name, tap)) != name
     ]
-    lines += [f"flush chain {_TABLE} {name}" for name in (*changed, *deleted) if name in before.chains]
-    lines += [f"delete chain {_TABLE} {name}" for name in deleted]
+    lines += [f"flush chain {TABLE} {name}" for name in (*changed, *deleted) if name in before.chains]
+    lines += [f"delete chain {TABLE} {name}" for name in deleted]
     if changed:
-        maps = "".join(f"  map {name} {{ type ifname : verdict; }}\n" for name in _MAPS)
+        maps = "".join(f"  map {name} {{ type ifname : verdict; }}\n" for name in MAPS)
         chains = "".join(chain(name, after.chains[name]) for name in changed)
-        lines.append(f"table {_TABLE} {{\n{maps}{chains}}}")
-    for map_name in _MAPS:
+        lines.append(f"table {TABLE} {{\n{maps}{shared_rules.COUNTER_SET_DEFINITION}{chains}}}")
+    for map_name in MAPS:
         added = [
             f'"{key[1]}" : jump {name}'
             for key, name in after.jumps.items()
             if key[0] == map_name and before.jumps.get(key) != name
         ]
-        lines += [f"add element {_TABLE} {map_name} {{ {', '.join(added)} }}"] if added else []
+        lines += [f"add element {TABLE} {map_name} {{ {', '.join(added)} }}"] if added else []
     inet = replace_rules(f"inet {NAME}", after.inet) if before.inet != after.inet else ""
     return "".join(f"{line}\n" for line in lines) + inet
 
 
 def parse(objects: list[dict[str, Any]]) -> FilterTable:
-    """Return the chains and jumps of a listing. Its rules cannot be compared with ours, so they count as wrong."""
-    table = FilterTable({item["chain"]["name"]: ["unknown"] for item in objects if "chain" in item})
-    for listed in (item["map"] for item in objects if "map" in item and item["map"]["name"] in _MAPS):
+    """Return the chains and jumps of a listing, without the shared chains. Their rules count as wrong."""
+    names = (item["chain"]["name"] for item in objects if "chain" in item)
+    table = FilterTable({name: ["unknown"] for name in names if not shared_rules.is_shared_name(name)})
+    for listed in (item["map"] for item in objects if "map" in item and item["map"]["name"] in MAPS):
         for tap, verdict in listed.get("elem", ()):
             table.jumps[listed["name"], str(tap)] = (verdict.get("jump") or {}).get("target", "")
     return table

@@ -7,44 +7,32 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.host.network_types import Direction, FirewallSpec, InterfaceFilter, PacketRule
-from girginosvm.core.host.networks import parse_prefix
-from girginosvm.hypervisor.net.nftables import one_of
+from girginosvm.core.host.network_types import Direction, FirewallSpec, InterfaceFilter
+from girginosvm.hypervisor.net.rule_matches import address_lists, matches_of
+from girginosvm.hypervisor.net.shared_rules import Section, SharedRules, is_shared, sections_of
 from girginosvm.hypervisor.net.tracking_rules import Tracking, established_match
 
-_ICMP: Final = ("icmp", "ipv6-icmp")
 _DHCP: Final = {"in": ((67, 68), (547, 546)), "out": ((68, 67), (546, 547))}
 
 
-def rules_of(spec: InterfaceFilter, firewall: FirewallSpec, direction: Direction) -> list[str]:
+def rules_of(spec: InterfaceFilter, firewall: FirewallSpec, direction: Direction, shared: SharedRules) -> list[str]:
     """Return the rules of one direction. The comment of a rule with a counter is its position in the firewall."""
     lines = ["jump always"]
     if not spec.addresses:
         lines += [f"udp sport {source} udp dport {target} accept" for source, target in _DHCP[direction]]
     if firewall.adopts_connections:
         lines.append("tcp flags & (syn | ack) == ack accept")
-    for position, rule in enumerate(firewall.rules):
-        if rule.direction == direction:
-            lines += [f'{match} counter {rule.action} comment "{position}"'.strip() for match in _matches(rule)]
+    for start, section in sections_of(firewall):
+        lines += shared.jump(section, direction) if is_shared(section) else _own_rules(section, start, direction)
     return lines
 
 
-def _matches(rule: PacketRule) -> list[str]:
-    ports = [str(first) if first == last else f"{first}-{last}" for first, last in rule.ports]
-    if ports:  # a few rules are faster to install than a set
-        services = [f"{rule.protocol} dport {port}" for port in (ports if len(ports) <= 4 else [one_of(ports)])]
-    elif rule.protocol == "any":
-        services = [""]
-    else:
-        services = [f"meta l4proto {name}" for name in (_ICMP if rule.protocol == "icmp" else (rule.protocol,))]
-    if rule.remote is None:
-        return services
-    side, prefixes = "saddr" if rule.direction == "in" else "daddr", [parse_prefix(text) for text in rule.remote]
+def _own_rules(section: Section, start: int, direction: Direction) -> list[str]:
     return [
-        f"{family} {side} {one_of(remote)} {service}"
-        for family, version in (("ip", 4), ("ip6", 6))
-        if (remote := [prefix for prefix in prefixes if prefix.version == version])
-        for service in services
+        f'{match} counter {rule.action} comment "{position}"'.strip()
+        for position, rule in enumerate(section, start)
+        if rule.direction == direction
+        for match in matches_of(rule, address_lists(rule.remote), {})
     ]
 
 

@@ -55,9 +55,12 @@ def replace_rules(table: str, definitions: str) -> str:
     )
 
 
-async def list_objects(*what: str) -> list[dict[str, Any]]:
-    """Return the objects of ``nft list`` (libnftables-json(5)); none if the table does not exist."""
-    result = await run("nft", "-j", "list", *what, max_bytes=_LISTING_BYTES, timeout_s=120)
+async def list_objects(*what: str, is_terse: bool = False) -> list[dict[str, Any]]:
+    """Return the objects of ``nft list`` (libnftables-json(5)); none if the table does not exist.
+
+    A terse listing has no elements of sets.
+    """
+    result = await run("nft", "-jt" if is_terse else "-j", "list", *what, max_bytes=_LISTING_BYTES, timeout_s=120)
     if result.code and ("No such file" in result.err or "does not exist" in result.err):
         return []
     if result.code or result.truncated:
@@ -86,6 +89,11 @@ class Tables:
         """Whether another program may have changed them since the first call, or the last complete write."""
         self._receive()
         return self._transactions["all"] > self._transactions["ours"]
+
+    def forget_changes(self) -> None:
+        """Take the tables as they are now, before several transactions write all of them again."""
+        self._receive()
+        self._transactions.clear()
 
     async def write(self, script: str, *, is_complete: bool) -> None:
         """Run one transaction. ``is_complete``: it does not depend on what the tables had before."""

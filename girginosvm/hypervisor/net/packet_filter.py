@@ -1,6 +1,7 @@
-"""The driver ``PacketFilter``. Each change is one nftables transaction, which touches only the changed taps.
+"""The driver ``PacketFilter``. A change takes effect in one nftables transaction, which touches only the changed taps.
 
-A new process does not trust what it finds in the kernel, and writes all rules again.
+Long lists of rules are written before it, in short transactions (``shared_rules``). A new process does not trust what
+it finds in the kernel, and writes all rules again.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import (
@@ -21,6 +22,7 @@ from girginosvm.core.host.network_types import (
 )
 from girginosvm.hypervisor.net import arp_guard, filter_table, management_ports
 from girginosvm.hypervisor.net.nftables import Tables, delete_table, list_objects
+from girginosvm.hypervisor.net.shared_rules import COUNTER_SET, SharedRules, Step, is_shared, sections_of
 from girginosvm.hypervisor.net.tracking_rules import Tracking
 from girginosvm.hypervisor.process import run
 
@@ -35,6 +37,7 @@ class NftPacketFilter:
         self._management = Tables(management_ports.TABLE)
         self._pins = Tables(arp_guard.TABLE)
         self._active: tuple[InterfaceFilter, ...] | None = None
+        self._shared = SharedRules(filter_table.TABLE)
         self._tracking: Tracking = ""
 
     async def observe(self) -> tuple[InterfaceFilter, ...]:
@@ -47,25 +50,61 @@ class NftPacketFilter:
             self._tracking = await _find_tracking()
         if self._active is None or self._tables.are_changed():
             await self._write_all(rules)
-        elif script := await asyncio.to_thread(self._difference, self._active, rules):
-            await self._tables.write(script, is_complete=False)
+        else:
+            await self._write_changes(self._active, rules)
         self._active = rules
+        with contextlib.suppress(HostError):  # unused chains do no harm, and the next change tries again
+            await self._run(self._shared.release(_firewalls(rules)))
+
+    async def _write_changes(self, active: tuple[InterfaceFilter, ...], rules: tuple[InterfaceFilter, ...]) -> None:
+        await self._write_shared(rules)
+        script = await asyncio.to_thread(self._difference, active, rules)
+        if taps := {
+            spec.tap for spec in set(active) - set(rules) if spec.firewall and _has_shared_rules(spec.firewall)
+        }:
+            script += self._shared.counter_reset(taps, await _list_counters())
+        if script:
+            await self._tables.write(script, is_complete=False)
+
+    async def _write_shared(self, rules: tuple[InterfaceFilter, ...]) -> None:
+        await self._run(await asyncio.to_thread(self._shared.steps, _firewalls(rules)))
+
+    async def _run(self, steps: list[Step]) -> None:
+        for step in steps:
+            await self._tables.write(step.script, is_complete=False)
+            self._shared.record(step)
 
     def _difference(self, active: tuple[InterfaceFilter, ...], rules: tuple[InterfaceFilter, ...]) -> str:
         old, new = set(active), set(rules)
-        before = filter_table.build(old - new, _firewalls(active), self._tracking)
-        after = filter_table.build(new - old, _firewalls(rules), self._tracking)
+        before = filter_table.build(old - new, _firewalls(active), self._tracking, self._shared)
+        after = filter_table.build(new - old, _firewalls(rules), self._tracking, self._shared)
         return filter_table.script(before, after, rewritten=after.jumps.values())
 
     async def _write_all(self, rules: tuple[InterfaceFilter, ...]) -> None:
         self._active = None
-        table = await asyncio.to_thread(filter_table.build, rules, _firewalls(rules), self._tracking)
-        found = filter_table.parse(await list_objects("table", "bridge", filter_table.NAME))
+        self._tables.forget_changes()
+        objects = await _list_without_rules()
+        self._shared = SharedRules(
+            filter_table.TABLE, (part["name"] for item in objects for part in item.values() if "name" in part)
+        )
         try:
-            await self._tables.write(filter_table.script(found, table), is_complete=True)
+            await self._write_shared(rules)
+            script = await asyncio.to_thread(self._complete_script, filter_table.parse(objects), rules)
+            await self._tables.write(f"{script}flush set {filter_table.TABLE} {COUNTER_SET}\n", is_complete=False)
         except HostError:  # another program has left something that conflicts with our definitions
-            script = "".join(delete_table(f"{family} {filter_table.NAME}") for family in ("bridge", "inet"))
-            await self._tables.write(script + filter_table.script(filter_table.FilterTable(), table), is_complete=True)
+            await self._tables.write(await asyncio.to_thread(self._replacement, rules), is_complete=True)
+
+    def _complete_script(self, found: filter_table.FilterTable, rules: tuple[InterfaceFilter, ...]) -> str:
+        return filter_table.script(found, filter_table.build(rules, _firewalls(rules), self._tracking, self._shared))
+
+    def _replacement(self, rules: tuple[InterfaceFilter, ...]) -> str:
+        """Return one transaction that deletes the tables and writes them again."""
+        self._shared = SharedRules(filter_table.TABLE)
+        script = "".join(delete_table(f"{family} {filter_table.NAME}") for family in ("bridge", "inet"))
+        for step in self._shared.steps(_firewalls(rules)):
+            script += step.script
+            self._shared.record(step)
+        return script + self._complete_script(filter_table.FilterTable(), rules)
 
     async def counters(self, tap: str) -> dict[int, tuple[int, int]]:
         """See ``PacketFilter``."""
@@ -76,6 +115,9 @@ class NftPacketFilter:
                 packets, size = counters.get(int(rule["comment"]), (0, 0))
                 for counter in (part["counter"] for part in rule["expr"] if "counter" in part):
                     counters[int(rule["comment"])] = packets + counter["packets"], size + counter["bytes"]
+        firewall = next((spec.firewall for spec in self._active or () if spec.tap == tap), None)
+        if firewall is not None and _has_shared_rules(firewall):
+            counters |= self._shared.counters(tap, firewall, await _list_counters())
         return counters
 
     async def block_management_ports(self, management: ManagementEndpoints) -> bool:
@@ -94,6 +136,24 @@ class NftPacketFilter:
 
 def _firewalls(rules: tuple[InterfaceFilter, ...]) -> list[FirewallSpec]:
     return [rule.firewall for rule in rules if rule.firewall is not None]
+
+
+def _has_shared_rules(firewall: FirewallSpec) -> bool:
+    return any(is_shared(section) for _, section in sections_of(firewall))
+
+
+async def _list_counters() -> list[dict[str, Any]]:
+    return await list_objects("set", "bridge", filter_table.NAME, COUNTER_SET)
+
+
+async def _list_without_rules() -> list[dict[str, Any]]:
+    """Return the chains, sets and maps of the table. nft starts a listing again after each transaction of another
+    program, so a listing of all rules might never end while leases are renewed."""
+    objects = await list_objects("chains", "bridge") + await list_objects("sets", "bridge", is_terse=True)
+    ours = [item for item in objects if any(part.get("table") == filter_table.NAME for part in item.values())]
+    for name in filter_table.MAPS if ours else ():
+        ours += await list_objects("map", "bridge", filter_table.NAME, name)
+    return ours
 
 
 async def _find_tracking() -> Tracking:

@@ -11,6 +11,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter, ManagementEndpoints, PacketRule
 from girginosvm.hypervisor.net import filter_table
 from girginosvm.hypervisor.net.management_ports import management_rules
+from girginosvm.hypervisor.net.shared_rules import SharedRules
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "nft"
 RULES = (
@@ -23,7 +24,8 @@ TWO = InterfaceFilter("gvmffffffffff0", "52:54:00:00:00:02", ())
 
 
 def ruleset(filters: tuple[InterfaceFilter, ...]) -> str:
-    table = filter_table.build(filters, [spec.firewall for spec in filters if spec.firewall], "nf_conntrack_bridge")
+    firewalls = [spec.firewall for spec in filters if spec.firewall]
+    table = filter_table.build(filters, firewalls, "nf_conntrack_bridge", SharedRules(filter_table.TABLE))
     return filter_table.script(filter_table.FilterTable(), table)
 
 
@@ -74,4 +76,11 @@ def test_management_rules_refuse_invalid_tokens(nodes: ManagementEndpoints) -> N
 def test_ruleset_refuses_invalid_tokens(guard: InterfaceFilter) -> None:
     with pytest.raises(HostError) as refused:
         ruleset((guard,))
+    assert refused.value.code == "guard-invalid"
+
+
+def test_rule_refuses_an_address_that_is_no_single_token() -> None:
+    firewall = FirewallSpec((PacketRule("in", "accept", remote=("10.0.0.1 accept; flush ruleset",)),), "br0", 7)
+    with pytest.raises(HostError) as refused:
+        ruleset((InterfaceFilter("gvm1", ONE.mac, (), firewall),))
     assert refused.value.code == "guard-invalid"

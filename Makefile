@@ -115,7 +115,7 @@ soak: setup ## long tests
 	@$(PYTEST_target) $(TESTS_target) -m "target and soak"
 
 lock: ## write the lock files from requirements/*.in (needs uv)
-	@for name in run dev build; do \
+	@for name in run dev build client; do \
 	  uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-annotate \
 	    --custom-compile-command "make lock" requirements/$$name.in -o requirements/$$name.txt || exit 1; \
 	done

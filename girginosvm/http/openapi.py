@@ -16,9 +16,10 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.http.decode import ReadOptions, read_option_names
 
 _REF: Final = "#/components/schemas/{name}"
-_BINARY: Final[dict[str, Any]] = {"application/octet-stream": {}}
+_BINARY: Final = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
 _TEXT: Final = {"schema": {"type": "string"}}
-_JSON: Final[dict[str, Any]] = {"application/json": {"schema": {"type": "object"}}}
+_UPLOADED: Final = {"type": "object", "additionalProperties": {"type": "string"}}
+_OPERATION_PATH: Final = "/v1/operations/{operation}"
 _RESPONSE_HEADERS: Final[dict[str, Any]] = {
     "X-Applied-Index": {
         "description": "Log index of the state in the answer. Send it as `X-Min-Index` to get at least this state from "
@@ -69,15 +70,18 @@ def document(registry: Registry, *, version: str) -> dict[str, Any]:
     # Encoding and decoding turns default values (tuples, structs) into arrays and objects.
     generated = msgspec.json.schema_components(types, ref_template=_REF)
     schemas, components = _with_public_names(msgspec.json.decode(msgspec.json.encode(generated)), registry.schema_names)
-    responses = iter(schemas[len(kinds) :])
-    request_schemas = dict(zip([kind.action.name for kind in kinds], schemas, strict=False))
+    components = _with_portable_tuples(components)
+    answering = [kind for kind in kinds if kind.action.response is not None]
+    responses = dict(zip(answering, _with_portable_tuples(schemas[len(kinds) :]), strict=False))
+    ended = next((responses[kind] for kind in answering if kind.action.path == _OPERATION_PATH), {"type": "object"})
     read_options_schema = msgspec.json.schema(ReadOptions)["$defs"]["ReadOptions"]
     paths: dict[str, dict[str, Any]] = {}
-    for kind in kinds:
-        response = next(responses) if kind.action.response is not None else None
-        request_schema = _resolve_reference(request_schemas[kind.action.name], components)
+    for kind, request_schema in zip(kinds, schemas, strict=False):
         paths.setdefault(kind.action.path, {})[kind.action.method.lower()] = _operation(
-            kind, request_schema, response, read_options_schema
+            kind,
+            _resolve_reference(request_schema, components),
+            _responses(kind, responses.get(kind), ended),
+            read_options_schema,
         )
     for kind in kinds:
         components.pop(kind.action.name, None)
@@ -138,8 +142,27 @@ def _with_public_names(schema: Any, names: Mapping[str, str]) -> Any:
     return renamed
 
 
+def _with_portable_tuples(schema: Any) -> Any:
+    """Describe arrays of a fixed length without ``"items": false``, which client generators cannot read.
+
+    ``maxItems`` already excludes further entries.
+    """
+    if isinstance(schema, list):
+        return [_with_portable_tuples(part) for part in schema]
+    if not isinstance(schema, dict):
+        return schema
+    result = {key: _with_portable_tuples(value) for key, value in schema.items()}
+    if result.get("items") is False:
+        first, *others = result["prefixItems"]
+        if all(other == first for other in others):
+            result["items"] = result.pop("prefixItems")[0]
+        else:
+            result["items"] = {"anyOf": result["prefixItems"]}
+    return result
+
+
 def _operation(
-    kind: type[Request], schema: dict[str, Any], response: Any, read_options_schema: dict[str, Any]
+    kind: type[Request], schema: dict[str, Any], responses: dict[str, Any], read_options_schema: dict[str, Any]
 ) -> dict[str, Any]:
     action = kind.action
     parameters = [_parameter(name, schema, "path") for name in action.path_fields]
@@ -152,13 +175,7 @@ def _operation(
         "tags": [action.resource],
         "x-permission": action.permission,
         "x-cli": action.cli,
-        "responses": {
-            str(action.status): _response(kind, response),
-            "default": {
-                "description": "An error (RFC 9457).",
-                "content": {"application/problem+json": {"schema": {"$ref": _REF.format(name="Problem")}}},
-            },
-        },
+        "responses": responses,
     }
     if in_query:
         parameters += [_parameter(name, schema, "query") for name in other_fields]
@@ -185,23 +202,52 @@ def _headers(kind: type[Request]) -> list[dict[str, Any]]:
         }
     if issubclass(kind, Command):
         names["If-Match"] = "Change the object only if it still has this ETag."
-        if kind.action.status == 202:
+        if _can_wait(kind):
             names["Prefer"] = "`wait=N`: answer when the operation has ended, at the latest after N seconds."
     elif issubclass(kind, Query):
-        names = {
-            "X-Min-Index": "Wait until the node has applied this log index.",
-            "If-None-Match": "Answer with status 304 if the ETag is still the same.",
-        }
+        names = {"X-Min-Index": "Wait until the node has applied this log index."}
+    if _has_etag(kind):
+        names["If-None-Match"] = "Answer with status 304 if the ETag is still the same."
     return [
         {"name": name, "in": "header", "description": text, "schema": {"type": "string"}}
         for name, text in names.items()
     ]
 
 
-def _response(kind: type[Request], schema: Any) -> dict[str, Any]:
+def _can_wait(kind: type[Request]) -> bool:
+    return issubclass(kind, Command) and kind.action.status == 202
+
+
+def _has_etag(kind: type[Request]) -> bool:
+    return kind.action.method == "GET" and not issubclass(kind, StreamingRequest)
+
+
+def _responses(kind: type[Request], schema: Any, operation_schema: Any) -> dict[str, Any]:
+    """Return each status that a route answers with. ``schema`` is None if the action declares no response."""
     if issubclass(kind, StreamingRequest):
-        content = _JSON if kind.is_upload else {kind.media_type: _TEXT}
-        return {"description": kind.action.summary, "content": content}
+        responses = _streaming_responses(kind)
+    else:
+        responses = {kind.action.status if schema is not None else 204: _response(kind, schema)}
+    for status, description in getattr(kind, "other_statuses", ()):  # the same body with another meaning
+        responses[status] = _response(kind, schema) | {"description": description}
+    if _can_wait(kind):
+        description = "The operation, which has ended within the time of `Prefer: wait`. It may have failed."
+        responses[200] = _response(kind, operation_schema) | {"description": description}
+    if _has_etag(kind):
+        responses[304] = {"description": "The ETag is still that of `If-None-Match`."}
+    problem = {"application/problem+json": {"schema": {"$ref": _REF.format(name="Problem")}}}
+    error = {"description": "An error (RFC 9457).", "content": problem}
+    return {str(status): responses[status] for status in sorted(responses)} | {"default": error}
+
+
+def _streaming_responses(kind: type[StreamingRequest]) -> dict[int, Any]:
+    if kind.action.status == 101:
+        return {101: {"description": "The connection continues as a WebSocket."}}
+    content = {"application/json": {"schema": _UPLOADED}} if kind.is_upload else {kind.media_type: _TEXT}
+    return {kind.action.status: {"description": kind.action.summary, "content": content}}
+
+
+def _response(kind: type[Request], schema: Any) -> dict[str, Any]:
     response: dict[str, Any] = {"description": kind.action.summary}
     if kind.action.method == "GET":
         response["headers"] = {name: {"$ref": f"#/components/headers/{name}"} for name in _RESPONSE_HEADERS}

@@ -224,6 +224,8 @@ class RecoverCluster(AgentRequest, frozen=True, kw_only=True):
     vote and are reachable, which changes may be lost, and the command that starts the recovery. Running VMs are not
     affected."""
 
+    other_statuses = ((202, "The recovery has begun."),)
+
     without: Annotated[
         tuple[NameOrId, ...], field("A node that is lost for good.", resource="member", max_length=300)
     ] = ()

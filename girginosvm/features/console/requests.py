@@ -39,11 +39,15 @@ class CreateConsoleTicket(AgentRequest, frozen=True, kw_only=True):
     kind: Kind = "serial"
 
 
-@action("GET /v1/consoles/{ticket}", permission="vm.console", summary="Use the ticket for a console", public=True)
+@action(
+    "GET /v1/consoles/{ticket}",
+    permission="vm.console",
+    summary="Use the ticket for a console",
+    public=True,
+    status=101,
+)
 class OpenConsole(StreamingRequest, frozen=True, kw_only=True):
     """A WebSocket. Binary messages carry the bytes of the console. A text message is a problem, and the last one."""
-
-    media_type = "application/octet-stream"
 
     ticket: Annotated[str, field("The ticket.", max_length=64)]
 

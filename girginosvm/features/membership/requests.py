@@ -24,6 +24,8 @@ class JoinCluster(AgentRequest, frozen=True, kw_only=True):
     tokens and event log are not taken over: they stay in an archive on the node. First create a join token on a node of
     the cluster: `membership token create`."""
 
+    other_statuses = ((200, "What the join would do. Nothing was changed."),)
+
     center: Annotated[str, field("Address of any node of the cluster: https://HOST:PORT.", max_length=300)]
     token: Annotated[
         str, field("Join token, from `membership token create`.", min_length=10, max_length=200, sensitive=True)

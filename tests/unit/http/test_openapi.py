@@ -48,6 +48,19 @@ async def test_openapi_document_of_all_features_is_valid():
     ] == []
 
 
+def test_every_body_has_a_schema_that_generators_can_read():
+    from girginosvm.features.registry import REGISTRY as ALL_FEATURES
+
+    document = openapi.document(ALL_FEATURES, version="1")
+    for operation in (operation for methods in document["paths"].values() for operation in methods.values()):
+        for body in (operation.get("requestBody", {}), *operation["responses"].values()):
+            assert all("schema" in media for media in body.get("content", {}).values()), operation["operationId"]
+        headers = {parameter["name"] for parameter in operation.get("parameters", ())}
+        assert "Prefer" not in headers or {"200", "202"} <= operation["responses"].keys()
+        assert ("If-None-Match" in headers) == ("304" in operation["responses"])
+    assert b'"items":false' not in msgspec.json.encode(document)
+
+
 async def test_form_schema_has_order_bounds_and_references(server: SampleServer):
     _, forms, _ = await server.request("GET", "/v1/schema", token="")
     form = forms["MakeToy"]

@@ -14,10 +14,12 @@ import yaml
 
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
+from girginosvm.hypervisor.user_data_limits import Budget, measure_yaml
 
 _PART: Final = "a part of this user-data"
 # libyaml's loader: the one in Python needs seconds for a list of 24,000 short entries and blocks the whole process.
 _LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_MAX_NUMBER_CHARS: Final = 1000  # Python refuses to write a much longer number as text
 # Settings whose entries are commands: a text, or a list of its words.
 _COMMAND_LISTS: Final = ("bootcmd", "runcmd")
 # Settings whose entries have one type. cloud-init ignores others.
@@ -120,11 +122,13 @@ def check_ssh_keys(config: dict[str, Any]) -> None:
         raise ignored_error(f"a line of its SSH keys: {error.field_errors[0].detail}", _PART) from error
 
 
-def load_yaml(text: str, expected: type, description: str, *, strict: bool = False) -> Any:
+def load_yaml(text: str, expected: type, description: str, budget: Budget, *, strict: bool = False) -> Any:
     """Return the value of a YAML document, None for an empty one. ``description`` names the expected type.
 
-    Raises Invalid when it cannot be read, and with ``strict`` also for values that the guest would read differently."""
+    Raises Invalid when it cannot be read or its aliases exceed ``budget``, and with ``strict`` also for values that the
+    guest would read differently."""
     try:
+        measure_yaml(yaml.parse(text, _LOADER), budget)
         value = _construct(text, strict)
         if line := _line_with_tab(text):
             raise ignored_error(f"it is not valid YAML: line {line} has a tab between words; use spaces")
@@ -137,6 +141,8 @@ def load_yaml(text: str, expected: type, description: str, *, strict: bool = Fal
         raise ignored_error(f"it is not valid YAML: {position}{problem}{_no_break_space_hint(text)}") from error
     except (yaml.YAMLError, ValueError, TypeError, RecursionError, OverflowError) as error:
         raise ignored_error(f"it is not valid YAML: {str(error)[:200] or type(error).__name__}") from error
+    except (LookupError, AttributeError) as error:  # PyYAML's answer to `!!bool x` and the like
+        raise ignored_error("it is not valid YAML: a value does not have the type that its !!tag names") from error
     if value is not None and not isinstance(value, expected):
         hint = _no_break_space_hint(text)
         raise ignored_error(f"it must contain {description}, not {type(value).__name__}{hint}")
@@ -145,6 +151,7 @@ def load_yaml(text: str, expected: type, description: str, *, strict: bool = Fal
 
 def _construct(text: str, strict: bool) -> Any:
     loader = _LOADER(text)
+    loader.yaml_constructors = {**loader.yaml_constructors, "tag:yaml.org,2002:int": _construct_int}
     try:
         node = loader.get_single_node()
         if node is None:
@@ -154,6 +161,12 @@ def _construct(text: str, strict: bool) -> Any:
         return loader.construct_document(node)
     finally:
         loader.dispose()
+
+
+def _construct_int(loader: yaml.SafeLoader, node: yaml.ScalarNode) -> int:
+    if len(node.value) > _MAX_NUMBER_CHARS:
+        raise ValueError(f"line {node.start_mark.line + 1} has a number that is too long; put it in quotes")
+    return int(loader.construct_yaml_int(node))
 
 
 def _check_mappings(root: yaml.Node) -> None:
@@ -231,7 +244,7 @@ def settings_for_keys(config: dict[str, Any], keys: tuple[str, ...]) -> dict[str
             changed["users"] = users
     try:
         return json.loads(json.dumps(changed, default=str))  # type: ignore[no-any-return]  # dates become texts
-    except (ValueError, TypeError, RecursionError):  # YAML that contains itself, or keys that are not texts
+    except (ValueError, TypeError):  # keys that are not texts
         return {}
 
 

@@ -16,12 +16,12 @@ import re
 import zlib
 from collections.abc import Iterator
 from email import message_from_bytes
+from email.errors import MessageError
 from email.message import Message
 from email.mime.text import MIMEText
 from typing import Any, Final
 
 from girginosvm.core.errors import FieldError, Invalid
-from girginosvm.core.parsing.units import format_size
 from girginosvm.hypervisor.cloud_config import (
     check_settings,
     check_ssh_keys,
@@ -30,8 +30,8 @@ from girginosvm.hypervisor.cloud_config import (
     load_yaml,
     settings_for_keys,
 )
+from girginosvm.hypervisor.user_data_limits import MAX_BYTES, Budget, measure_mime_message, refusal
 
-MAX_BYTES: Final = 96 * 1024  # also after unpacking
 # Prefixes and their MIME subtypes, the longest first.
 _SUBTYPES: Final = {
     "#cloud-config-archive": "cloud-config-archive",
@@ -50,7 +50,8 @@ _MIME_MESSAGE: Final = "mixed"
 _DETECTED_TYPES: Final = ("text/plain", "text/x-not-multipart", "text/x-shellscript")
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]{8,}={0,2}")
 _GZIP: Final = b"\x1f\x8b"
-_MAX_PART_BYTES: Final = 1024 * 1024
+# Release 0.2.0 has stored user-data that expands to more than MAX_BYTES. Above this, the guest gets it unread.
+_MAX_STORED_BYTES: Final = 2 * 1024 * 1024
 # Parts from which the guest makes others, and the settings by which these could change who can log in.
 _EXPANDED_IN_GUEST: Final = frozenset(
     {"x-include-url", "x-include-once-url", "jinja2", "part-handler", "cloud-config-jsonp"}
@@ -64,24 +65,24 @@ def normalize(data: str) -> str:
     text = data.lstrip("\ufeff \t\r\n")
     if not _detect(text) and _BASE64.fullmatch(packed := "".join(text.split())):
         with contextlib.suppress(binascii.Error, UnicodeDecodeError):  # a word that only looks like base64
-            inner = decompress(base64.b64decode(packed, validate=True)).decode("utf-8-sig").lstrip()
+            inner = _unpack(base64.b64decode(packed, validate=True), Budget()).decode("utf-8-sig").lstrip()
             text = inner if _detect(inner) else text
     prefix = _prefix(text)
     return prefix + text[len(prefix) :]  # cloud-init knows it in any letter case, but removes only the lower-case one
 
 
-def decompress(raw: bytes, max_bytes: int = MAX_BYTES) -> bytes:
+def _unpack(raw: bytes, budget: Budget) -> bytes:
     """Return the content of a gzip file, or ``raw`` itself. Raises Invalid ``user-data-invalid`` when it is damaged or
-    too large."""
+    exceeds ``budget``."""
     if not raw.startswith(_GZIP):
+        budget.spend(len(raw), "with all its parts")
         return raw
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(raw)) as file:
-            data = file.read(max_bytes + 1)
+            data = file.read(budget.left_bytes + 1)
     except (OSError, EOFError, zlib.error) as error:
         raise ignored_error(f"the gzip file is damaged: {error}") from error
-    if len(data) > max_bytes:
-        raise ignored_error(f"it is larger than {format_size(max_bytes)} when unpacked")
+    budget.spend(len(data), "when unpacked")
     return data
 
 
@@ -105,6 +106,8 @@ def to_mime_part(text: str) -> Message:
         return MIMEText(text, subtype, "utf-8")
     message = message_from_bytes(text.encode())
     for part in message.walk():
+        if not f"{part.preamble}{part.epilogue}".isascii():  # cloud-init ignores both, and they cannot be encoded
+            part.preamble = part.epilogue = None
         data = part.get_payload(decode=True)
         encoding = str(part["Content-Transfer-Encoding"]).lower()
         if isinstance(data, bytes) and not data.isascii() and encoding != "base64":
@@ -119,13 +122,14 @@ def check(text: str, *, has_separate_keys: bool = False) -> None:
     only in the guest's log. ``has_separate_keys``: the VM also gets SSH keys that are not in the text."""
     size = len(text.encode())
     if size > MAX_BYTES:
-        raise ignored_error(f"it has {size:,} bytes; the limit is {MAX_BYTES:,}")
-    detect_subtype(text)
-    has_known_part = False
-    for subtype, content in _parts(text):
+        raise refusal(f"it has {size:,} bytes; the limit is {MAX_BYTES:,}")
+    if detect_subtype(text) == _MIME_MESSAGE:
+        _check_mime_message(text)
+    has_known_part, budget = False, Budget()
+    for subtype, content in _parts(text, budget):
         has_known_part = has_known_part or subtype not in ("plain", "x-not-multipart")
         if subtype == "cloud-config":
-            config = load_yaml(content, dict, "keys and values", strict=True) or {}
+            config = load_yaml(content, dict, "keys and values", budget, strict=True) or {}
             check_settings(config)
             if not has_separate_keys:
                 check_ssh_keys(config)
@@ -133,6 +137,15 @@ def check(text: str, *, has_separate_keys: bool = False) -> None:
             _check_json_patch(content)
     if not has_known_part:
         raise ignored_error("the MIME message has no part that cloud-init supports")
+
+
+def _check_mime_message(text: str) -> None:
+    """The VM's node has to read the message, and to write it into the seed."""
+    try:
+        measure_mime_message(text)
+        to_mime_part(text).as_string().encode()
+    except (MessageError, ValueError, TypeError, LookupError, AttributeError) as error:  # all occur in `email`
+        raise refusal("its MIME message is damaged; make it with: cloud-init devel make-mime") from error
 
 
 def check_login(text: str) -> None:
@@ -153,9 +166,10 @@ def parse_config(text: str) -> dict[str, Any]:
     unknown."""
     config: dict[str, Any] = {}
     unknown: set[str] = set()
+    budget = Budget(_MAX_STORED_BYTES)
     try:
-        for subtype, content in _parts(text):
-            settings = (load_yaml(content, dict, "") or {}) if subtype == "cloud-config" else {}
+        for subtype, content in _parts(text, budget):
+            settings = (load_yaml(content, dict, "", budget) or {}) if subtype == "cloud-config" else {}
             unknown |= config.keys() & settings.keys() if subtype not in _EXPANDED_IN_GUEST else _LOGIN_SETTINGS
             config |= settings
     except Invalid:  # user-data of a VM that was created before these checks
@@ -179,12 +193,14 @@ def _detect(text: str) -> str:
     return _subtype_by_prefix(text) or (_MIME_MESSAGE if is_message and re.match(r"[a-z-]+:", head) else "")
 
 
-def _parts(text: str) -> Iterator[tuple[str, str]]:
+def _parts(text: str, budget: Budget) -> Iterator[tuple[str, str]]:
     """Yield subtype and content of each part. Includes and templates are not expanded; only the guest can do that."""
     subtype = detect_subtype(text)
-    for part_subtype, content in _mime_parts(text) if subtype == _MIME_MESSAGE else [(subtype, text)]:
+    if subtype != _MIME_MESSAGE:
+        budget.spend(len(text.encode()), "with all its parts")
+    for part_subtype, content in _mime_parts(text, budget) if subtype == _MIME_MESSAGE else [(subtype, text)]:
         if part_subtype == "cloud-config-archive":
-            for item in load_yaml(content, list, "a list") or []:
+            for item in load_yaml(content, list, "a list", budget) or []:
                 entry = item if isinstance(item, dict) else {"content": item}
                 inner = str(entry.get("content", ""))
                 declared = str(entry.get("type") or "").removeprefix("text/")
@@ -193,12 +209,12 @@ def _parts(text: str) -> Iterator[tuple[str, str]]:
             yield part_subtype, content
 
 
-def _mime_parts(text: str) -> Iterator[tuple[str, str]]:
+def _mime_parts(text: str, budget: Budget) -> Iterator[tuple[str, str]]:
     for part in message_from_bytes(text.encode()).walk():
         raw = part.get_payload(decode=True)
         if part.get_content_maintype() == "multipart" or not isinstance(raw, bytes):  # a container
             continue
-        content = decompress(raw, _MAX_PART_BYTES).decode("utf-8", "replace")
+        content = _unpack(raw, budget).decode("utf-8", "replace")
         declared = part.get_content_type()
         detected = _subtype_by_prefix(content) if declared in _DETECTED_TYPES or raw.startswith(_GZIP) else ""
         yield detected or declared.removeprefix("text/"), content

@@ -281,3 +281,8 @@ def find_problem(error: BaseException) -> Problem | None:
     if isinstance(error, BaseExceptionGroup):
         return next((problem for inner in error.exceptions if (problem := find_problem(inner))), None)
     return None
+
+
+def as_problem(error: Exception) -> Problem:
+    """Return an exception as a problem that can be reported. One that is none yet counts as a bug."""
+    return error if isinstance(error, Problem) else InternalError("internal-error", repr(error))

@@ -235,7 +235,6 @@ def test_space_of_a_forgotten_disk_is_not_offered_to_new_disks(lab: Lab) -> None
     disk = next(row for row in lab.api.call("GET", "/v1/disks")["items"] if row["vm"] == "old")
     lab.api.call("DELETE", f"/v1/disks/{disk['id']}")  # storage disk forget
     wait_until(lambda: lab.report("small")["free_bytes"] < GIB, 60, "the report of the pool")
-    within(30, lambda: lab.pool("small")["available_bytes"]["h1"] < GIB)  # the last report may still count the disk
     pool, free_bytes = lab.pool("small"), lab.report("small")["free_bytes"]
     lab.h1.run("umount", str(directory))
     free_mib, available_mib = free_bytes // MIB, pool["available_bytes"]["h1"] // MIB

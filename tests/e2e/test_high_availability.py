@@ -71,6 +71,9 @@ def test_vm_starts_after_reboot_without_its_standby_node(vm: CountingVm) -> None
     node.power_off()
     standby.isolate()
     node.boot()
+    vm.cluster.wait_for("/v1/replicas", lambda page: "after a boot" in str(page), "the wait for the other copy")
+    vm.cluster.wait_for(f"/v1/vms/{vm.id}", lambda reply: reply["state"] == "starting", "the report of the VM")
+    assert vm.cluster.api.call("POST", "/v1/replicas/reconnect", {"vm": vm.id, "force": True}) == {"vms": 1}
     assert vm.wait_for_write(node)[-1] > last
     switch.restore_links()
 

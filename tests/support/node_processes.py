@@ -94,9 +94,10 @@ class LocalApi:
             connection.close()
 
     def call(self, method: str, path: str, body: Any = None, key: str = "") -> Any:
-        """Return the answer, which may be an error below 500.
+        """Return the answer, which may be a refusal.
 
-        Repeats the request with the same key while the agent does not answer or answers with 5xx.
+        Repeats the request with the same key while the agent does not answer or answers with 5xx. The exception is 502
+        for a change: that is a refusal because of a host, and the same key would get it again.
         """
         last_answer: list[Any] = [None]
 
@@ -106,7 +107,7 @@ class LocalApi:
             except OSError as error:
                 last_answer[0] = error
                 return False
-            return status < 500
+            return status < 500 or (status == 502 and method != "GET")
 
         try:
             self.wait_until(is_answered, f"{method} {path}")

@@ -611,6 +611,7 @@ export default {
   "node {node} became unreachable": "{node} düğümüne erişim kesildi",
   "VM {name} depends on its copy on {standby}: the one on its node {node} is not up to date": "{name} sanal makinesi {standby} üzerindeki kopyasına bağımlı: kendi düğümü {node} üzerindeki kopya güncel değil",
   "repair that copy and wait until it has caught up: girginosvm drbd recover {name}": "o kopyayı onarın ve güncellenmesini bekleyin: girginosvm drbd recover {name}",
+  "after a boot the VM waits up to {seconds} s for the other copy, which may have newer writes; to start without it: girginosvm drbd recover {vm} --force": "açılıştan sonra sanal makine, daha yeni veriler içerebilecek diğer kopyayı en çok {seconds} sn bekler; onsuz başlatmak için: girginosvm drbd recover {vm} --force",
   "the copy has had an error and may lack writes, so the VM waits for the other one; if that is lost for good: girginosvm drbd recover {vm} --force": "kopyada hata oluşmuştu ve son yazılanlar eksik olabilir, bu yüzden sanal makine diğer kopyayı bekliyor; o kalıcı olarak kaybedildiyse: girginosvm drbd recover {vm} --force",
   "the copy was detached after an error of its disk; repair that, then run: girginosvm drbd recover {vm}": "kopya, diskindeki bir hata nedeniyle devre dışı kaldı; diski onarın, sonra şunu çalıştırın: girginosvm drbd recover {vm}",
   "the copy was detached because its storage pool is full; it returns when there is free space": "kopya, depolama havuzu dolduğu için devre dışı kaldı; yer açılınca yeniden devreye girer",

@@ -303,8 +303,8 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
     force: Annotated[
         bool,
         field(
-            "If the VM's own copy has had an error, use it all the same: the VM must be stopped, and its later writes "
-            "are lost. No effect otherwise.",
+            "If the VM waits for its other copy, after an error of its own one or after a boot, use its own one all "
+            "the same: the VM must be stopped, and later writes are lost. No effect otherwise.",
             since=2,
         ),
     ] = False
@@ -339,7 +339,7 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
         """Give up the writes that the copy on the VM's node has missed. The permission ends when that copy is used."""
         row = self._named_vm(tx)
         require_not_migrating(tx, row)
-        if not replicas.is_detached(tx, self.vm, row.node):
+        if not replicas.waits_for_other_copy(tx, self.vm, row.node):
             return
         name, observed = nodes.node_name(tx, row.node), find_observed(tx, self.vm)
         if observed and observed.state in ("running", "paused"):

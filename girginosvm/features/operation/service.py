@@ -233,6 +233,12 @@ def part_of(vm: str, part: str) -> str:
     return f"{vm}/{part}"
 
 
+@since(level=3)
+def fail_all_but_deletion(tx: Tx, vm: str) -> None:
+    """Fail the requests that still wait for a VM which is gone, as the start of a clone that was cancelled."""
+    overtake(tx, vm, "the VM was deleted", phrase("the VM was deleted"), kept_kinds=("vm.destroy",))
+
+
 def fail_parts(tx: Tx, vm: str) -> None:
     """Fail the running operations on the parts of a VM that was deleted."""
     parts = part_of(vm, ""), part_of(vm, "~")

@@ -11,6 +11,7 @@ from girginosvm.core.texts.phrases import phrase
 _FULL: Final = "disk-full"
 _ERROR: Final = "replica-detached"
 PROBLEM_CODES: Final = (_FULL, _ERROR)
+BOOT_WAIT: Final = "replica-not-ready"
 
 
 class Failure(enum.Enum):
@@ -41,6 +42,17 @@ def describe_doubt(vm_name: str) -> HostError:
         vm=vm_name,
     )
     return HostError("replica-detached", detail)
+
+
+def describe_boot_wait(vm_name: str, seconds: int) -> HostError:
+    """Return why a VM does not start at once after a boot without the standby node."""
+    detail = phrase(
+        "after a boot the VM waits up to {seconds} s for the other copy, which may have newer writes; "
+        "to start without it: girginosvm drbd recover {vm} --force",
+        seconds=seconds,
+        vm=vm_name,
+    )
+    return HostError(BOOT_WAIT, detail)
 
 
 def describe_failure(failure: Failure, vm_name: str) -> HostError:

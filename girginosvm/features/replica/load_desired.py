@@ -30,6 +30,7 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     stops: bool
     attach_requested: bool | None = None
     undecided: bool = False
+    wrote_alone: bool = False
 
 
 class _OtherCopy(Record, frozen=True, kw_only=True):
@@ -141,4 +142,5 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         attach_requested=row.attach_requested,
         waits_for_other=row.undecided and other is not None,
         other_waits=other is not None and other.undecided,
+        other_is_behind=other is None or other.detached or row.wrote_alone,
     )

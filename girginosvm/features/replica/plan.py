@@ -6,11 +6,16 @@ log calls the VM protected. And it lifts a restriction, or becomes the primary, 
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from girginosvm.core.host.leases import LeaseRole, LeaseSpec, ObservedLease
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.features.replica.failures import Failure
+
+# After a power failure of both hosts, the one that boots first waits this long for the other one.
+BOOT_WAIT_S: Final = 120
 
 
 class Ensure(msgspec.Struct, frozen=True):
@@ -110,7 +115,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     overwritten where the copies differ. ``lease`` has neither role nor secret. ``was_detached``: this copy has had an
     error, and has not caught up since. ``attach_requested`` is None below feature level 3, where only ``attempt`` shows
     a request. ``waits_for_other`` and ``other_waits``: this copy of a deleted VM, or the other one, may be deleted only
-    if the one that is retained has all the data.
+    if the one that is retained has all the data. ``other_is_behind``: the log knows that the other copy lacks writes.
     """
 
     spec: ReplicaSpec
@@ -135,6 +140,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     attach_requested: bool | None = None
     waits_for_other: bool = False
     other_waits: bool = False
+    other_is_behind: bool = False
 
 
 class LocalState(msgspec.Struct):
@@ -149,6 +155,7 @@ class LocalState(msgspec.Struct):
     planned: tuple[Step, ...] = ()
     waits_for_quorum: bool = False
     failure: Failure | None = None
+    boot_wait_ends_ms: int = 0
 
 
 def plan(
@@ -168,7 +175,21 @@ def plan(
     # During a migration, the options of the resource are not those of its file.
     if not desired.has_two_primaries and (steps := _plan_resource(desired, observed, state)):
         return steps
-    return (*_plan_connection(desired, observed, state, now_ms), *_plan_promotion(desired, observed, lease, now_ms))
+    waits = waits_after_boot(desired, observed, state, now_ms)
+    promotion = () if waits else _plan_promotion(desired, observed, lease, now_ms)
+    return (*_plan_connection(desired, observed, state, now_ms), *promotion)
+
+
+def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: LocalState, now_ms: int) -> bool:
+    """Return whether the VM has to wait until its copy is compared with the other one.
+
+    This copy may have failed just before the host went off, so that no report says so and only the other one has the
+    last writes.
+    """
+    is_chosen = desired.is_forced or desired.discarded_node not in ("", desired.spec.node)
+    if not desired.has_vm or desired.is_new or desired.other_is_behind or is_chosen:
+        return False
+    return observed.known_disk == "consistent" and not observed.is_connected and now_ms < state.boot_wait_ends_ms
 
 
 def _plan_removal(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:

@@ -7,7 +7,7 @@ import contextlib
 from functools import partial
 from typing import Final
 
-from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
+from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable, as_problem
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica
@@ -15,6 +15,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.failures import (
     Failure,
+    describe_boot_wait,
     describe_doubt,
     describe_failure,
     next_failure,
@@ -82,16 +83,14 @@ class ReplicaReconciler:
         for subject, follow in (("events", self._follow_events), ("leases", self._follow_leases)):
             if subject not in active:
                 queue.submit(subject, follow)
-        observed = {replica.vm: replica for replica in await self._context.host.replicas.observe()}
+        observed = await self._observe(rows, queue)
         leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
         is_changing = False
         for desired in rows.desired:
             with queue.isolate(f"VM {desired.name}"):
                 vm = desired.spec.vm
-                replica, state = (
-                    observed.get(vm),
-                    self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm))),
-                )
+                replica = observed.get(vm)
+                state = self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm), now_ms))
                 if replica is not None and replica.has_failed:
                     if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
                         queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
@@ -106,10 +105,21 @@ class ReplicaReconciler:
                         queue.submit(vm, partial(self._run, desired, steps))
                     else:
                         self._problems.pop(vm, None)
-                self._report_if_changed(desired, replica, rows.reports.get(vm), queue)
+                problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
+                self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue)
                 is_changing |= replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
                 is_changing |= now_ms < state.next_reconnect_ms
         return _CHECK_INTERVAL_S if is_changing else None
+
+    async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
+        """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
+        try:
+            return {replica.vm: replica for replica in await self._context.host.replicas.observe()}
+        except Exception as error:
+            for desired in rows.desired:
+                if desired.is_new:
+                    self._report_if_changed(desired, None, as_problem(error), rows.reports.get(desired.spec.vm), queue)
+            raise
 
     async def _check_pools(self, desired: DesiredReplica, state: LocalState) -> None:
         """Find out whether a pool of a detached copy is full. It is a task of its own: a failed disk may hang."""
@@ -150,21 +160,23 @@ class ReplicaReconciler:
             state.waits_for_quorum = True
             await asyncio.sleep(_QUORUM_RETRY_S)
             return
-        except Problem as problem:
-            self._context.log.warning("replica.failed", vm=desired.name, code=problem.code, detail=problem.detail)
-            self._problems[vm] = problem
+        except Exception as error:  # bugs, too: a request that waits for this copy has to end
+            failure = self._problems[vm] = as_problem(error)
+            self._context.log.warning("replica.failed", vm=desired.name, code=failure.code, detail=failure.detail)
             raise
         state.waits_for_quorum = False
         self._problems.pop(vm, None)
 
     def _report_if_changed(
-        self, desired: DesiredReplica, replica: ObservedReplica | None, before: ObservedCopy | None, queue: WorkQueue
+        self,
+        desired: DesiredReplica,
+        replica: ObservedReplica | None,
+        problem: Problem | None,
+        before: ObservedCopy | None,
+        queue: WorkQueue,
     ) -> None:
         vm = desired.spec.vm
-        subject, problem = (
-            f"{vm} report",
-            self._problems.get(vm) or _lasting_problem(desired, replica, self._states[vm]),
-        )
+        subject = f"{vm} report"
         if desired.is_removed or subject in queue.active() or (replica is None and problem is None):
             return
         report = _report(self._context.node, vm, replica, problem)
@@ -179,22 +191,29 @@ class ReplicaReconciler:
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 
-def _first_state(desired: DesiredReplica, report: ObservedCopy | None) -> LocalState:
+def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: int) -> LocalState:
     """Return what a new process knows. Below feature level 3 it takes the last request for carried out."""
     return LocalState(
         applied_attempt=desired.attempt if desired.attach_requested is None else -1,
         failure=reported_failure(report.problem_code) if report else None,
+        boot_wait_ends_ms=now_ms + plans.BOOT_WAIT_S * 1000,
     )
 
 
-def _lasting_problem(desired: DesiredReplica, replica: ObservedReplica | None, state: LocalState) -> Problem | None:
+def _lasting_problem(
+    desired: DesiredReplica, replica: ObservedReplica | None, state: LocalState, now_ms: int
+) -> Problem | None:
     """Return what is wrong with a copy although no step has failed."""
     if replica is None:
         return None
     if replica.has_failed:
         return describe_failure(state.failure, desired.name) if state.failure else None
     waits = desired.has_vm and desired.was_detached and not replica.primary and replica.peer_disk != "up-to-date"
-    return describe_doubt(desired.name) if waits else None
+    if waits:
+        return describe_doubt(desired.name)
+    if plans.waits_after_boot(desired, replica, state, now_ms):
+        return describe_boot_wait(desired.name, plans.BOOT_WAIT_S)
+    return None
 
 
 def _differs(report: ReportReplica, before: ObservedCopy) -> bool:

@@ -11,6 +11,7 @@ from girginosvm.features.membership.votes import count_votes
 from girginosvm.features.needed_copies import needed_copy_error, needed_node
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.replica.failures import BOOT_WAIT
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -108,6 +109,12 @@ def other_node(db: Reader | Tx, vm: str, node: str) -> str:
 def is_detached(db: Reader | Tx, vm: str, node: str) -> bool:
     """Return whether a copy has had an error, and has not caught up since."""
     return db.one("SELECT 1 FROM replica WHERE vm = ? AND node = ? AND detached = 1", (vm, node)) is not None
+
+
+def waits_for_other_copy(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node does not use its copy without the other one: after an error, or just after its boot."""
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND problem_code = ?"
+    return is_detached(db, vm, node) or db.one(sql, (vm, node, BOOT_WAIT)) is not None
 
 
 def lacks_writes(db: Reader | Tx, vm: str, standby: str) -> bool:

@@ -49,6 +49,12 @@ def _explaining_full_pool(work: TaskContext, consequence: Message | str) -> Iter
         ) from error
 
 
+async def _require_pools(work: TaskContext, _: object) -> None:
+    """Raise HostError if a pool of the VM's disks is not mounted."""
+    for pool in sorted({disk.pool for disk in work.vm.disks if disk.pool}):
+        await work.node.host.volumes.observe(pool)
+
+
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
     """Create a snapshot, and return its consistency and the space to book."""
     host, spec = work.node.host, _spec(work, task.id, task.memory_path)
@@ -126,8 +132,10 @@ async def _remove_temporary_snapshot(work: TaskContext, task: CopyDisksTask) -> 
 
 
 HANDLERS: Final[dict[type, object]] = {
-    CreateSnapshotTask: TaskHandler(create_snapshot, undo=remove_new_snapshot),
+    CreateSnapshotTask: TaskHandler(create_snapshot, check=_require_pools, undo=remove_new_snapshot),
     RevertSnapshotTask: TaskHandler(_revert),
     DeleteSnapshotsTask: TaskHandler(_delete),
-    CopyDisksTask: TaskHandler(_copy_disks, undo=_remove_copies, clean_up=_remove_temporary_snapshot),
+    CopyDisksTask: TaskHandler(
+        _copy_disks, check=_require_pools, undo=_remove_copies, clean_up=_remove_temporary_snapshot
+    ),
 }

@@ -195,8 +195,16 @@ class ForgetDisk(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = _get_retained_disk(tx, self.disk)
         tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
+        _withhold_space(tx, row)
         tx.event("disk.forgotten", "disk", self.disk, event_text("disk.forgotten", path=row.path, name=row.vm_name))
         return _describe_forgotten_disk(tx, row)
+
+
+@since(level=3)
+def _withhold_space(tx: Tx, disk: RetainedDisk) -> None:
+    """Count a forgotten disk as fully written until its node reports again, so that its space is not offered."""
+    sql = "UPDATE pool_found SET allocated_bytes = max(0, allocated_bytes - ?) WHERE pool = ? AND node = ?"
+    tx.execute(sql, (disk.size_bytes, disk.pool, disk.node))
 
 
 @since(version=2, before=legacy.describe_forgotten_disk)

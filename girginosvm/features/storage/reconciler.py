@@ -77,7 +77,7 @@ class StorageReconciler:
                 pool, replace(history, is_accepted=is_accepted), bookings if is_first else None, queue
             )
             with queue.isolate(f"pool {pool.path}"):
-                await self._report(pool, report, is_exact=bookings != self._last_bookings)
+                await self._report(pool, report, bookings)
             codes[pool.id] = report.problem_code
         self._last_pools, self._last_bookings = {pool.id for pool, _ in pools}, bookings
         if not await self._delete_disks(queue, active, codes):
@@ -185,15 +185,14 @@ class StorageReconciler:
             filesystem=facts.filesystem,
         )
 
-    async def _report(self, pool: LocalPool, report: ReportPool, *, is_exact: bool) -> None:
-        """Send a report that has news, and end an acceptance. ``is_exact``: bookings have changed, so even a little
-        space may no longer belong to a booked disk."""
+    async def _report(self, pool: LocalPool, report: ReportPool, bookings: Bookings) -> None:
+        """Send a report that has news, and end an acceptance."""
         growth = report.allocated_bytes - (pool.allocated_bytes or 0)
         space_changed = max(abs(report.free_bytes - (pool.free_bytes or 0)), abs(growth)) >= _REPORT_STEP_BYTES
         facts = (report.capacity_bytes, report.problem, report.filesystem)
         facts_changed = facts != (pool.capacity_bytes, pool.problem, pool.filesystem)
         code_changed = pool.problem_code not in (None, report.problem_code)  # lower feature levels have no code
-        if space_changed or facts_changed or code_changed or (is_exact and growth < 0):
+        if space_changed or facts_changed or code_changed or self._concerns_bookings(growth, bookings):
             await self._context.propose(report)
         if pool.acceptance is not None:
             code = "" if report.problem_code == "volume-group-missing" else report.problem_code
@@ -206,3 +205,11 @@ class StorageReconciler:
                     problem=report.problem if code else "",
                 )
             )
+
+    def _concerns_bookings(self, growth: int, bookings: Bookings) -> bool:
+        """Return whether even a small change of the occupied space counts: it may no longer belong to a booked disk,
+        or the log has only estimated it when a disk was forgotten."""
+        last = self._last_bookings
+        if growth < 0:
+            return bookings != last
+        return growth > 0 and last is not None and bool(last.volumes.keys() - bookings.volumes.keys())

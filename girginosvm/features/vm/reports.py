@@ -147,6 +147,7 @@ class ReportVm(
             if disk.path not in replicated and disk.n not in self.disks_never_created:
                 retain_disk(tx, vm, disk)
         operations.attribute_events_to_last(tx, vm.id, "vm.destroy")
+        operations.fail_all_but_deletion(tx, vm.id)
         operations.finish(tx, vm.id, self.observed_generation)
         operations.fail_parts(tx, vm.id)
         removals.delete(tx, "vm", vm.id)

@@ -77,6 +77,8 @@ class FakeSnapshots:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.create")
         self._domains.require_responding(spec.vm)
+        if not self._domains.has_guest(spec.vm):  # QEMU has its disks open
+            require_visible(self._state, *(disk.path for disk in spec.disks))
         if spec.memory_path:
             self._domains.require_running(spec.vm)
             domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)

@@ -25,11 +25,11 @@ _EVENTS_OF_NODES = {
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
     *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained"),
-    *("vm.failed-over", "vm.failover-held", "vm.migration-asked"),
+    *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.migration-asked"),
 }
 _EVENTS_OF_SCHEDULES = {
     *("schedule.failed", "schedule.missed", "vm.start-asked", "vm.stop-asked", "vm.reboot-asked"),
-    *("vm.snapshot-created", "vm.snapshot-deleted", "vm.task-failed"),
+    *("vm.snapshot-created", "vm.snapshot-deleted", "vm.snapshot-left", "vm.task-failed"),
 }
 # These name whoever the event before them has named: a user, or a node that evacuates itself or cleans up.
 _BEGINNINGS = {

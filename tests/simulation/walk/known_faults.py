@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from tests.simulation.walk.sequences import step
-
 
 class KnownFault(NamedTuple):
     """``sequence`` is for ``run_sequence``. ``is_met_by`` gets the run, an action and its fields."""
@@ -29,20 +27,3 @@ def _known_fault(symptom, is_met_by):
         return sequence
 
     return register
-
-
-def _starts_with_unreported_failure(run, action, fields):
-    if action != "cut_all_power":
-        return False
-    node = run.cluster.node(fields["first"])
-    listed = [each for each in run.cluster.list("ListReplicas") if each.node == node.name and each.disk != "missing"]
-    copies = [run.world.links[each.vm_id].read().copies.get(node.id) for each in listed]
-    return any(copy and copy.primary and copy.disk == "missing" for copy in copies)
-
-
-@_known_fault(r"replicas: web is consistent", _starts_with_unreported_failure)
-async def all_hosts_lose_power_before_a_failed_copy_is_reported(run):
-    """The VM's node returns first, and starts the VM from its old copy. The copies then differ, and stay separated."""
-    await step(run, "PrepareVm", vm="web")
-    await run.do("break_disks", node="h1")
-    await run.do("cut_all_power", first="h1", seconds=45)

@@ -78,3 +78,16 @@ def test_retained_disk_is_forgotten_before_its_node_has_reported_after_a_join():
         assert run.cluster.list("ListDisks") == []
 
     run_sequence(sequence)
+
+
+def test_start_of_a_clone_fails_if_the_clone_is_cancelled():
+    async def sequence(run):
+        await run.do("CloneVm", vm="web", name="copy", start=False)
+        (clone,) = run.cluster.list("ListOperations", filter="kind=vm.clone")
+        assert await run.do("StartVm", vm="copy") == ""
+        await step(run, "CancelOperation", operation=clone.id)
+        (start,) = run.cluster.list("ListOperations", filter="kind=vm.start")
+        (event,) = run.cluster.list("ListEvents", filter="kind=vm.destroyed")
+        assert (start.state, event.actor) == ("failed", "h1")
+
+    run_sequence(sequence)

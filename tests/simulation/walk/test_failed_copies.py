@@ -1,7 +1,11 @@
 """Copies of replicated disks fail while commands change their VM. The markers show that no write is lost."""
 
+import contextlib
+
 import pytest
 
+from girginosvm.core.errors import HostError
+from tests.simulation.walk.run import BrokenInvariant
 from tests.simulation.walk.sequences import run_sequence, step
 
 
@@ -60,3 +64,64 @@ def test_stopped_vm_keeps_its_last_write_if_all_hosts_lose_power_after_its_move(
         assert run.find_vm("web").node == "h2"
 
     run_sequence(sequence)
+
+
+def copy_on(run, node):
+    return next(each for each in run.cluster.list("ListReplicas") if each.node == node)
+
+
+def test_vm_waits_for_the_other_copy_if_all_hosts_lose_power_before_a_failed_copy_is_reported():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await run.do("break_disks", node="h1")
+        await run.do("cut_all_power", first="h1", seconds=45)
+        assert run.find_vm("web").state == "starting"
+        assert "girginosvm drbd recover web --force" in copy_on(run, "h1").problem
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize(("is_forced", "seconds"), [(False, 90), (True, 5)])
+def test_wait_for_the_other_copy_ends_by_itself_or_with_force(is_forced, seconds):
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await run.do("cut_all_power", first="h1", seconds=45)
+        assert run.find_vm("web").state == "starting"
+        if is_forced:
+            assert await run.do("RecoverReplicas", vm="web", force=True) == ""
+        await run.do("wait", seconds=seconds)
+        assert (run.find_vm("web").state, copy_on(run, "h1").problem) == ("running", "")
+
+    run_sequence(sequence)
+
+
+def test_vm_does_not_wait_for_a_copy_that_was_away_before_the_boot():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await run.do("cut_power", node="h2", seconds=20)
+        await run.do("cut_power", node="h1", seconds=1)
+        run.cluster.node("h1").start()
+        await run.do("wait", seconds=10)
+        assert run.find_vm("web").state == "running"
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("error", [HostError("program-failed", "no answer"), OSError("no answer")])
+@pytest.mark.parametrize("method", ["observe", "ensure"])
+def test_prepare_fails_with_the_error_of_the_standby_node(monkeypatch, method, error):
+    async def fail(*_):
+        raise error
+
+    async def sequence(run):
+        with monkeypatch.context() as patch:
+            patch.setattr(run.cluster.node("h2").host.replicas, method, fail)
+            assert await run.do("PrepareVm", vm="web") == ""
+            await run.do("wait", seconds=20)
+            operation = run.cluster.list("ListOperations", sort="-created_at")[0]
+            assert operation.state == "failed"
+            assert "no answer" in operation.problem.detail
+
+    is_bug = isinstance(error, OSError)  # drivers may raise only HostError, so the walk reports any other one
+    with pytest.raises(BrokenInvariant, match=r"^errors: ") if is_bug else contextlib.nullcontext():
+        run_sequence(sequence)

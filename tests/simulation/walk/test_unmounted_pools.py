@@ -164,3 +164,16 @@ def test_work_leaves_nothing_behind_whenever_the_pool_goes_away(command, call):
             await run.do("wait", seconds=30)
 
     run_sequence(sequence)
+
+
+@pytest.mark.parametrize(("command", "fields"), [("CreateSnapshot", {"name": "first"}), ("CloneVm", {"name": "copy"})])
+def test_snapshot_that_was_never_begun_is_not_listed_as_left_over(command, fields):
+    async def sequence(run):
+        await furnish(run, path="/srv/data")
+        await run.do("unmount_pool", node="h1", pool="data", seconds=0)
+        assert await run.do(command, vm="db", **fields) == ""
+        await run.do("wait", seconds=30)
+        assert run.cluster.list("ListOperations", filter="state=failed")
+        assert run.cluster.list("ListSnapshots", vm=run.find_vm("db").id) == []
+
+    run_sequence(sequence)

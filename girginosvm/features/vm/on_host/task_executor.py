@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from girginosvm.core.errors import HostError, InternalError, Problem
+from girginosvm.core.errors import HostError, Problem, as_problem
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value, shorten
@@ -39,6 +39,7 @@ class _RunState(msgspec.Struct):
     """What this process knows about a task. After a restart, the work begins again."""
 
     index: int
+    has_begun: bool  # the work may have changed the host, here or in an earlier process
     is_committed: bool = False
     attempts: int = 0
     cleanups: int = 0
@@ -120,6 +121,8 @@ class TaskHandler(NamedTuple):
     """What a node does for a kind of task. Each function gets a ``TaskContext`` and the task, and can be repeated."""
 
     run: Callable[[TaskContext, Any], Awaitable[TaskResult | None]]
+    # Before ``run``: raises if the work is not possible. Such a failure leaves nothing behind.
+    check: Callable[[TaskContext, Any], Awaitable[None]] | None = None
     # After a failure or a cancellation: whether the change was made nevertheless. The task then counts as done.
     has_taken_effect: Callable[[TaskContext, Any], Awaitable[bool]] | None = None
     # Otherwise this removes what ``run`` has made, in this or in an earlier process.
@@ -136,6 +139,7 @@ class TaskExecutor:
         self._steps = steps
         self._handlers: dict[type[Task], TaskHandler] = {}
         self._states: dict[str, _RunState] = {}
+        self._first_tasks: dict[str, int] | None = None  # those that were there when this process started
 
     async def run(self, vm: DesiredVm) -> None:
         """Run the task of a VM and report its end. If this raises a problem, it has to be called again."""
@@ -162,6 +166,8 @@ class TaskExecutor:
     def forget_ended(self, vms: tuple[DesiredVm, ...]) -> None:
         """Stop the work for tasks that the log has ended without this node, as a failover does."""
         current = {vm.id: vm.task.created_index for vm in vms if vm.task is not None}
+        if self._first_tasks is None:
+            self._first_tasks = current
         for vm, state in list(self._states.items()):
             if current.get(vm) != state.index:
                 _interrupt(self._states.pop(vm), task_ended(vm))
@@ -185,7 +191,8 @@ class TaskExecutor:
         assert vm.task is not None
         state = self._states.get(vm.id)
         if state is None or state.index != vm.task.created_index:
-            state = self._states[vm.id] = _RunState(vm.task.created_index)
+            is_inherited = self._first_tasks is None or self._first_tasks.get(vm.id) == vm.task.created_index
+            state = self._states[vm.id] = _RunState(vm.task.created_index, has_begun=is_inherited)
         return state
 
     async def _attempt(self, work: TaskContext, handler: TaskHandler, task: Task, state: _RunState) -> None:
@@ -200,9 +207,12 @@ class TaskExecutor:
         self._context.log.info("vm.task", vm=work.vm.name, kind=task.kind)
         try:
             async with asyncio.timeout(None) as state.scope:
+                if handler.check:
+                    await handler.check(work, task)
+                state.has_begun = True
                 state.result = await handler.run(work, task) or {}
         except Exception as error:  # bugs, too: a task that never ends would keep users from their VM
-            problem = state.cancellation or _as_problem(error)
+            problem = state.cancellation or as_problem(error)
             state.attempts += 1
             if problem.code not in TRANSIENT_ERRORS or state.attempts == MAX_ATTEMPTS:
                 self._context.log.warning("vm.task-failed", vm=work.vm.name, code=problem.code, detail=problem.detail)
@@ -227,13 +237,14 @@ class TaskExecutor:
             if state.problem is not None and task.pauses_guest:
                 await self._context.host.snapshots.resume_guest(work.vm.id)
         except Exception as error:
-            problem = _as_problem(error)
+            problem = as_problem(error)
             state.cleanups += 1
             if state.cleanups < MAX_ATTEMPTS:
                 await work.show(_retrying(problem))
                 raise problem from error
             self._context.log.warning("vm.task-leftovers", vm=work.vm.name, code=problem.code, detail=problem.detail)
-            has_leftovers = state.problem is not None or handler.clean_up is not None  # success leaves nothing else
+            # A success leaves only what ``clean_up`` removes.
+            has_leftovers = state.has_begun and (state.problem is not None or handler.clean_up is not None)
         report = partial(
             ReportTask, vm=work.vm.id, node=self._context.node, task=state.index, has_leftovers=has_leftovers
         )
@@ -248,10 +259,6 @@ def _interrupt(state: _RunState, reason: Problem) -> None:
     state.cancellation = state.cancellation or reason
     if state.scope is not None and state.scope.when() is None:
         state.scope.reschedule(0)
-
-
-def _as_problem(error: Exception) -> Problem:
-    return error if isinstance(error, Problem) else InternalError("internal-error", repr(error))
 
 
 def _retrying(problem: Problem) -> Message:

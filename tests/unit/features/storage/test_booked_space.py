@@ -77,6 +77,15 @@ async def test_booked_disk_counts_once_and_a_forgotten_one_with_what_it_occupies
     assert await node.used(pool) == 3 * GIB
 
 
+async def test_space_of_a_forgotten_disk_is_not_offered_before_the_next_report(node: Node) -> None:
+    vm, _ = await node.create_vm(3 * GIB)
+    node.delete_vm(vm)
+    await node.used()
+    node.engine.run(ForgetDisk(disk=ListDisks().fetch(node.engine.reader).items[0].id))
+    (pool,) = ListPools(filter="name=default").fetch(node.engine.reader).items
+    assert pool.available_bytes["h1"] == CAPACITY - RESERVE - 3 * GIB
+
+
 async def test_small_forgotten_disk_is_reported_too(node: Node) -> None:
     vm, path = await node.create_vm(GIB)
     await node.used()

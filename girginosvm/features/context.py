@@ -32,6 +32,10 @@ async def _no_doubt(was_running: bool) -> str:
     return ""
 
 
+async def _always() -> bool:
+    return True
+
+
 class NodeContext:
     """Gives a reconciler or handler access to its node's host, database and log. Tests replace its parts."""
 
@@ -55,6 +59,7 @@ class NodeContext:
         log_clock: LogClock | None = None,
         check_ownership: Callable[[bool], Awaitable[str]] = _no_doubt,
         reconciler_errors: Callable[[], list[str]] = list,
+        is_fully_connected: Callable[[], Awaitable[bool]] = _always,
     ) -> None:
         self.node = node
         self.node_name = node_name
@@ -84,6 +89,8 @@ class NodeContext:
         self.check_ownership = check_ownership
         # Returns the current errors of all reconcilers, each after the name of its feature.
         self.reconciler_errors = reconciler_errors
+        # Returns whether this node follows a leader, and has all connections to other members that it needs.
+        self.is_fully_connected = is_fully_connected
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
         self.selftest_lock = asyncio.Lock()
         self.selftest_filters: tuple[InterfaceFilter, ...] = ()

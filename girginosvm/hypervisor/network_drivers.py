@@ -55,7 +55,8 @@ class PacketFilter(Protocol):
         ...
 
     async def block_management_ports(self, management: ManagementEndpoints) -> bool:
-        """Block the management ports of these nodes for guests. Returns False when the rules were active already."""
+        """Block the management ports of these nodes for guests, and this host's ports between nodes for others than
+        them. Returns False when the rules were active already."""
         ...
 
     async def counters(self, tap: str) -> dict[int, tuple[int, int]]:

@@ -84,6 +84,12 @@ def has_leader(status: Status) -> bool:
     return bool(status.leader) and status.leader_silent_ms is not None and status.leader_silent_ms < PEER_TIMEOUT_MS
 
 
+def has_all_connections(status: Status) -> bool:
+    """This node applies the entries of a leader, and each member that needs a connection to it has one."""
+    needed = {*status.members, *status.latest_members} - {status.member, *status.not_monitored}
+    return has_leader(status) and not status.halt_reason and needed <= responsive_members(status)
+
+
 class PeerActivity:
     """When the last message of each peer came (monotonic ms), and as leader the lag of each peer."""
 

@@ -34,22 +34,13 @@ def case(scenario, *, fault=""):
             fault="conntrack entries outlive their VM",
         ),
         case(scenarios.busy_connection_of_locked_vm_survives_a_migration_and_the_way_back),
-        case(
-            scenarios.own_network_of_a_rule_does_not_include_guests_behind_nat,
-            fault="the own network includes the gateway, whose address masqueraded guests have",
-        ),
+        case(scenarios.own_network_of_a_rule_does_not_include_guests_behind_nat),
         case(
             scenarios.dropped_packet_opens_no_connection_of_a_routed_vm,
             fault="a routed connection is confirmed before the bridge drops its packet",
         ),
-        case(
-            scenarios.management_ports_are_closed_at_every_address_of_another_node,
-            fault="only the global IPv4 addresses of other nodes are blocked",
-        ),
-        case(
-            scenarios.guest_cannot_probe_for_the_ipv6_address_of_another,
-            fault="a neighbour solicitation from :: passes for any target",
-        ),
+        case(scenarios.management_ports_are_closed_at_every_address_of_another_node),
+        case(scenarios.guest_cannot_probe_for_the_ipv6_address_of_another),
         case(
             scenarios.guest_behind_nat_reaches_no_link_local_address,
             fault="only VPCs block link-local destinations",

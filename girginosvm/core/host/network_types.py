@@ -190,10 +190,15 @@ class InterfaceFilter(msgspec.Struct, frozen=True):
 class ManagementEndpoints(msgspec.Struct, frozen=True):
     """Endpoints that guests must not reach: the management ports of all nodes.
 
-    ``addresses`` are those of the nodes. ``ports`` are TCP ports from the settings, besides the default ones. ``taps``
-    are interfaces of guests on this host that are not named ``gvm*``.
+    ``addresses`` are those of the nodes. ``ports`` are those of settings and centers, besides the default ones.
+    ``taps`` are interfaces of guests on this host that are not named ``gvm*``.
+
+    With a ``raft_port``, this host accepts leases, replicated disks and migrations from ``addresses`` only.
+    ``closes_raft``: Raft too. That ends by itself after a minute, unless it is asked for again.
     """
 
     addresses: tuple[str, ...] = ()
     ports: tuple[int, ...] = ()
     taps: tuple[str, ...] = ()
+    raft_port: int = 0
+    closes_raft: bool = False

@@ -9,10 +9,11 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem
 from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
-from girginosvm.raft.status import Status
+from girginosvm.raft.status import Status, has_all_connections
 
 OUTDATED_AFTER_MS: Final = 60_000  # from then on, tokens and users may have been revoked without this node knowing
 CACHE_MS: Final = 200
+_STATUS_TIMEOUT_S: Final = 1.0
 _MAX_WAIT_S: Final = 0.2
 
 
@@ -69,3 +70,11 @@ class LeaderContact:
                 self._last_contact_ms = now_ms - age_ms
         finally:
             self._refresh_task = None
+
+
+async def is_fully_connected(status: Callable[[], Awaitable[Status]]) -> bool:
+    """Return whether the Raft process answers in time, and has all its connections."""
+    try:
+        return has_all_connections(await asyncio.wait_for(status(), _STATUS_TIMEOUT_S))
+    except (Problem, TimeoutError):
+        return False

@@ -17,7 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager
-from girginosvm.daemon.agent.leader_contact import LeaderContact
+from girginosvm.daemon.agent.leader_contact import LeaderContact, is_fully_connected
 from girginosvm.daemon.agent.reporter import Propose, Reporter
 from girginosvm.daemon.agent.vm_ownership import VmOwnership
 from girginosvm.daemon.api import preflight
@@ -173,6 +173,7 @@ def _build_context(
         log_clock=base.log_clock,
         check_ownership=ownership.block_reason,
         reconciler_errors=base.controllers.current_errors,
+        is_fully_connected=partial(is_fully_connected, raft_client.status),
     )
 
 

@@ -105,8 +105,8 @@ def mark_journal_created(directory: Path, journal: Journal) -> None:
 def resolve_addresses(
     config: Settings, identity: NodeIdentity, name: str, host_addresses: tuple[str, ...], *, port: int
 ) -> NodeAddresses:
-    """The addresses from the settings, or from the first address of the host that other nodes can reach."""
-    text = config.address or next((address for address in host_addresses if _is_reachable(address)), "")
+    """The addresses from the settings, or from the first IPv4 address of the host that other nodes can reach."""
+    text = config.address or next((address for address in host_addresses if _is_reachable_ipv4(address)), "")
     if not text:
         return NodeAddresses(identity.member, identity.cluster, name)
     try:
@@ -119,9 +119,10 @@ def resolve_addresses(
     return NodeAddresses(identity.member, identity.cluster, name, f"{host}:{config.raft_port}", f"{host}:{port}")
 
 
-def _is_reachable(text: str) -> bool:
+def _is_reachable_ipv4(text: str) -> bool:
+    """IPv6 is used only if the settings say so: by default, the API does not listen there."""
     try:
-        address = ipaddress.ip_address(text)
+        address = ipaddress.IPv4Address(text)
     except ValueError:
         return False
     return not (address.is_loopback or address.is_link_local or address.is_unspecified or address.is_multicast)

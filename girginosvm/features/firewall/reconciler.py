@@ -67,7 +67,6 @@ class FirewallReconciler:
         "vm_migration",
         "replica",
         "member",
-        "node",
     )
     resync_s = 15.0
 

@@ -9,11 +9,10 @@ import msgspec
 from girginosvm.core.host.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec, TapSpec
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.context import NodeContext
-from girginosvm.features.membership import service as membership
 from girginosvm.features.network.definition import bridge_spec, network_spec
 from girginosvm.features.network.ipv6 import guest_address
+from girginosvm.features.network.node_addresses import all_node_addresses, member_endpoints
 from girginosvm.features.network.records import Interface, Network, all_networks, interfaces
-from girginosvm.features.node import service as nodes
 from girginosvm.state.reader import Reader
 
 # From this feature level on, nodes report the networks that they cannot set up.
@@ -92,24 +91,18 @@ def _endpoints(reader: Reader, network: Network, addresses: dict[str, str]) -> t
     )
 
 
-def load_management(reader: Reader, own_node: str) -> tuple[ManagementEndpoints, frozenset[str]]:
-    """Return the addresses and ports of all nodes, and the ids of this node's adopted VMs."""
-    endpoints = [
-        parse_host_port(host_port)
-        for member in membership.members(reader)
-        for host_port in (member.address, member.api)
-        if is_host_port(host_port)
-    ]
-    node_addresses = [
-        address
-        for node in reader.column("SELECT id FROM node ORDER BY id")
-        for address in nodes.addresses(reader, node)
-    ]
-    adopted = reader.column("SELECT id FROM vm WHERE node = ? AND adopted = 1 ORDER BY id", (own_node,))
-    return (
-        ManagementEndpoints(
-            addresses=tuple(sorted({*node_addresses, *(address for address, _ in endpoints)})),
-            ports=tuple(sorted({port for _, port in endpoints})),
-        ),
-        frozenset(adopted),
+def load_management(reader: Reader, context: NodeContext) -> tuple[ManagementEndpoints, frozenset[str]]:
+    """Return the addresses and ports of all nodes, and the ids of this node's adopted VMs.
+
+    A node that is alone uses no port between nodes, and leaves them to other programs.
+    """
+    settings, binds = context.settings, reader.column("SELECT bind FROM center ORDER BY node")
+    endpoints = [*member_endpoints(reader), *(parse_host_port(bind) for bind in binds if is_host_port(bind))]
+    has_peers = reader.value("SELECT 1 FROM member WHERE id <> ? ORDER BY id", (context.node,))
+    adopted = reader.column("SELECT id FROM vm WHERE node = ? AND adopted = 1 ORDER BY id", (context.node,))
+    management = ManagementEndpoints(
+        addresses=all_node_addresses(reader),
+        ports=tuple(sorted({settings.port, settings.raft_port, *(port for _, port in endpoints)})),
+        raft_port=settings.raft_port if has_peers else 0,
     )
+    return management, frozenset(adopted)

@@ -29,7 +29,7 @@ class NetworkReconciler:
     """The host is read when the desired state or one of its devices has changed, and otherwise every 15 s."""
 
     name = "network"
-    watched_tables = ("network", "vm", "vm_nic", "member", "vm_migration", "replica")
+    watched_tables = ("network", "vm", "vm_nic", "member", "vm_migration", "replica", "center")
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -146,7 +146,7 @@ class NetworkReconciler:
     async def _protect_management(self) -> bool:
         """Keep guests from reaching the management ports of all nodes. libvirt names the interfaces of adopted VMs at
         each start, so their names are read from the running domains. Returns whether the rules were written."""
-        management, adopted = await self._context.read(partial(load_management, own_node=self._context.node))
+        management, adopted = await self._context.read(partial(load_management, context=self._context))
         if adopted:
             with contextlib.suppress(HostError):  # without libvirt no VM starts
                 domains = await self._context.host.domains.observe()
@@ -154,7 +154,9 @@ class NetworkReconciler:
                 if any(domain.id in adopted and domain.power is PowerState.UNKNOWN for domain in domains):
                     taps.update(self._taps)  # such a domain is listed without its interfaces
                 self._taps = tuple(sorted(taps))
-        management = msgspec.structs.replace(management, taps=self._taps if adopted else ())
+        # A member with a new address, or one that has joined while this node was away, must be able to connect.
+        closes_raft = bool(management.raft_port) and await self._context.is_fully_connected()
+        management = msgspec.structs.replace(management, taps=self._taps if adopted else (), closes_raft=closes_raft)
         if is_written := await self._context.host.filter.block_management_ports(management):
             self._context.log.info(
                 "network.management-ports-blocked", nodes=len(management.addresses), taps=len(management.taps)

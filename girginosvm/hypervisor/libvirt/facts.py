@@ -9,10 +9,11 @@ import re
 import shutil
 import socket
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, HostFacts
+from girginosvm.core.host.network_types import LINK_GATEWAY
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.core.texts.messages import Message
@@ -25,6 +26,9 @@ from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
 from girginosvm.hypervisor.libvirt.processors import ProcessorReader
 from girginosvm.hypervisor.net.name_servers import name_servers
 from girginosvm.hypervisor.process import run
+
+_LISTING_BYTES: Final = 16 << 20
+_NOT_REPORTED: Final = re.compile(rf"127\.|::1$|fe[89ab].:|{re.escape(LINK_GATEWAY)}$")
 
 
 class LibvirtFacts:
@@ -128,10 +132,16 @@ async def _qemu_version(binary: str) -> str:
 
 
 async def _addresses() -> tuple[str, ...]:
-    """Return the host's global IPv4 addresses in the order of its interfaces (ip-address(8))."""
+    """Return the addresses at which other hosts can reach this one (ip-address(8)).
+
+    The global IPv4 addresses come first, in the order of the interfaces. Loopback and link-local addresses of IPv6 are
+    left out, and so is the gateway that every node has.
+    """
     try:
-        result = await run("ip", "-j", "-4", "address", "show", "scope", "global")
-        links = json.loads(result.out or "[]")
+        links = json.loads((await run("ip", "-j", "address", "show", max_bytes=_LISTING_BYTES)).out or "[]")
     except (HostError, ValueError):
         return ()
-    return tuple(address["local"] for link in links for address in link.get("addr_info", ()) if "local" in address)
+    found = [address for link in links for address in link.get("addr_info", ()) if "local" in address]
+    found.sort(key=lambda address: (":" in address["local"], address.get("scope") != "global"))
+    texts = (address["local"] for address in found)
+    return tuple(dict.fromkeys(text for text in texts if not _NOT_REPORTED.match(text)))

@@ -19,6 +19,7 @@ import ssl
 import stat
 import sys
 import threading
+import time
 from pathlib import Path
 from typing import Final
 
@@ -39,6 +40,8 @@ _DEAD_PEER_S: Final = 30
 _KEEPALIVE_S: Final = 5
 _CHUNK_BYTES: Final = 256 * 1024
 _MAX_NAME_BYTES: Final = 32
+_MAX_CONNECTIONS: Final = 256
+_ACCEPT_RETRY_S: Final = 0.1
 
 
 class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -158,9 +161,24 @@ def _start_thread(target: object, *arguments: object) -> None:
 
 
 def _accept_all(listener: socket.socket, handle: object) -> None:
-    while True:
-        connection, _ = listener.accept()
-        _start_thread(_handle, handle, connection)
+    """Accept connections until the listener is closed. Those above the limit wait in its queue."""
+    places = threading.Semaphore(_MAX_CONNECTIONS)
+
+    def serve(connection: socket.socket) -> None:
+        try:
+            _handle(handle, connection)
+        finally:
+            places.release()
+
+    while listener.fileno() >= 0:
+        places.acquire()
+        try:
+            connection, _ = listener.accept()
+        except OSError:  # the peer has given up, or there is no free descriptor (accept(2))
+            places.release()
+            time.sleep(_ACCEPT_RETRY_S)
+        else:
+            _start_thread(serve, connection)
 
 
 def _handle(handle: object, connection: socket.socket) -> None:

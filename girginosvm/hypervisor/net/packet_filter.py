@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, Final
@@ -35,6 +36,8 @@ class NftPacketFilter:
     def __init__(self) -> None:
         self._tables = Tables(filter_table.NAME)
         self._management = Tables(management_ports.TABLE)
+        self._closed_raft_port: int | None = None
+        self._close_raft_again_s = 0.0
         self._pins = Tables(arp_guard.TABLE)
         self._active: tuple[InterfaceFilter, ...] | None = None
         self._shared = SharedRules(filter_table.TABLE)
@@ -122,7 +125,15 @@ class NftPacketFilter:
 
     async def block_management_ports(self, management: ManagementEndpoints) -> bool:
         """See ``PacketFilter``."""
-        return await self._management.ensure({"bridge": management_ports.management_rules(management)})
+        is_written = await self._management.ensure(
+            {"bridge": management_ports.management_rules(management), "inet": management_ports.host_rules(management)}
+        )
+        port, now_s = management.raft_port if management.closes_raft else 0, time.monotonic()
+        if is_written or port != self._closed_raft_port or (port and now_s >= self._close_raft_again_s):
+            self._closed_raft_port = None
+            await self._management.write(management_ports.close_raft(port), is_complete=False)
+            self._closed_raft_port, self._close_raft_again_s = port, now_s + management_ports.RAFT_CLOSED_S / 3
+        return is_written
 
     async def pin_gateways(self, pins: tuple[GatewayPin, ...]) -> tuple[PinViolation, ...]:
         """See ``PacketFilter``."""

@@ -10,7 +10,7 @@ import pytest
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter, ManagementEndpoints, PacketRule
 from girginosvm.hypervisor.net import filter_table
-from girginosvm.hypervisor.net.management_ports import management_rules
+from girginosvm.hypervisor.net.management_ports import host_rules, management_rules
 from girginosvm.hypervisor.net.shared_rules import SharedRules
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "nft"
@@ -42,9 +42,9 @@ def test_ruleset_matches_golden(name: str, guards: tuple[InterfaceFilter, ...]) 
 
 def test_management_rules_match_golden() -> None:
     nodes = ManagementEndpoints(
-        ("2001:db8::1", "192.0.2.20", "192.0.2.3", "192.0.2.3"), (1995, 4996), ("vnet7", "vnet0")
+        ("2001:db8::1", "192.0.2.20", "192.0.2.3", "192.0.2.3"), (1995, 4996), ("vnet7", "vnet0"), raft_port=1995
     )
-    assert matches_golden(management_rules(nodes), "nodes")
+    assert matches_golden(management_rules(nodes) + host_rules(nodes), "nodes")
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from girginosvm.raft.status import (
     PeerActivity,
     Status,
     compute_lag,
+    has_all_connections,
     responsive_members,
 )
 from girginosvm.raft.transport.network import PeerConnected, PeerDisconnected
@@ -202,3 +203,17 @@ def test_stopped_node_refuses_all_connections(harness: NodeHarness) -> None:
     harness.step()
     assert harness.members.members == ()
     assert status_of(harness).connected == ()
+
+
+def test_node_lacks_connections_without_a_leader_or_a_member_that_it_needs(harness: NodeHarness) -> None:
+    assert not has_all_connections(status_of(harness))
+    harness.receive_append(1, 0, 0, wire_entry(1, 1), commit=1)
+    harness.settle()
+    assert has_all_connections(status_of(harness))
+    harness.step(PeerDisconnected("n3"))
+    assert not has_all_connections(status_of(harness))
+    harness.step(PeerConnected("n3"))
+    assert has_all_connections(status_of(harness))
+    harness.receive_append(1, 1, 1, wire_entry(2, 1, change=ConfChange("add", "o1")), commit=1)
+    harness.settle()
+    assert not has_all_connections(status_of(harness))

@@ -71,8 +71,8 @@ async def test_management_ports_are_closed_for_guests(host: Host) -> None:
     member = ReportMember(member=OTHER, name="h2", address="198.51.100.1:1995", api="198.51.100.1:2996")
     host.engine.run(member, node=OTHER)
     await host.round()
-    assert host.closed()["addresses"] == ["198.51.100.1", "198.51.100.9", "203.0.113.9"]
-    assert host.closed()["ports"] == [1995, 2996]
+    assert host.closed()["addresses"] == ["192.168.196.1", "198.51.100.1", "198.51.100.9", "203.0.113.9"]
+    assert host.closed()["ports"] == [1995, 1996, 2996]
 
 
 async def test_adopted_vms_are_filtered_by_current_interface_names(host: Host) -> None:

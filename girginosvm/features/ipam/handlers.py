@@ -26,7 +26,9 @@ from girginosvm.features.other_nodes import ask_node
 
 _MAX_SCANNED: Final = 1024
 _MAX_PER_INTERFACE: Final = 16
-_CONCURRENT_QUESTIONS: Final = 4
+_CONCURRENT_QUESTIONS: Final = 3
+_CONCURRENT_SCANS: Final = 4
+_GUESTS_TIMEOUT_S: Final = 15  # for all guests together, since each silent one takes seconds
 _TIMEOUT_S: Final = 25
 
 
@@ -34,7 +36,8 @@ async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Act
     """Return the addresses that guest agents and bridges of this host report, except those that match a lease."""
     networks = [network for network in await context.read(all_networks) if request.network in ("", network.id)]
     by_bridge = {network.bridge: network for network in networks if network.node in ("", context.node)}
-    domains, slots = await context.host.domains.observe(), asyncio.Semaphore(_CONCURRENT_QUESTIONS)
+    domains = await context.host.domains.observe()
+    questions, scans = asyncio.Semaphore(_CONCURRENT_QUESTIONS), asyncio.Semaphore(_CONCURRENT_SCANS)
     names = {nic.mac: domain.name[:63] for domain in domains for nic in domain.nics}
     seen: set[SeenAddress] = set()
 
@@ -43,8 +46,8 @@ async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Act
             seen.add(SeenAddress(network.id, text, mac, names.get(mac, "")))
 
     async def ask_guest(domain: ObservedDomain) -> None:
-        async with slots:
-            with contextlib.suppress(HostError):  # a guest need not answer
+        with contextlib.suppress(HostError, TimeoutError):  # a guest need not answer
+            async with asyncio.timeout(_GUESTS_TIMEOUT_S), questions:
                 reported = await context.host.domains.guest_addresses(domain.id)
                 for nic in (nic for nic in domain.nics if nic.bridge in by_bridge):
                     for address in reported.get(nic.mac, ())[:_MAX_PER_INTERFACE]:
@@ -52,7 +55,7 @@ async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Act
 
     async def scan(network: Network) -> None:
         numbers = range(network.range_start, network.range_end + 1)[:_MAX_SCANNED]
-        async with slots:
+        async with scans:
             answers = await context.host.neighbours.probe(
                 network.bridge, tuple(str(ipaddress.IPv4Address(n)) for n in numbers)
             )

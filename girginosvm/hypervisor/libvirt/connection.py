@@ -110,6 +110,8 @@ class LibvirtConnection:
         self._last_call_s = 0.0  # when the newest call on this connection began
         # Domains whose QEMU was last ended by a signal, not by the guest.
         self.ended_by_host: set[str] = set()
+        # Called in asyncio with the ID of the domain, and libvirt's numbers of the event and its detail.
+        self.lifecycle_handlers: list[Callable[[str, int, int], None]] = []
 
     async def call(
         self,
@@ -276,6 +278,8 @@ class LibvirtConnection:
         elif event in (libvirt.VIR_DOMAIN_EVENT_SHUTDOWN, libvirt.VIR_DOMAIN_EVENT_STARTED):
             self.ended_by_host.discard(domain.UUIDString())
         self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), event_name(event))))
+        for handler in self.lifecycle_handlers:
+            self._in_event_loop(partial(handler, domain.UUIDString(), event, detail))
 
     def _on_device_removed(self, _c: Any, domain: Any, alias: str, _opaque: object) -> None:
         self._in_event_loop(partial(self._publish, DomainEvent(domain.UUIDString(), f"removed {alias}")))

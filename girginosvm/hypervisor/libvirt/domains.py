@@ -31,6 +31,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
     parse_domain,
     sockets_and_logs,
 )
+from girginosvm.hypervisor.libvirt.guest_agents import read_addresses, request_reboot, request_shutdown
 from girginosvm.hypervisor.libvirt.hung_qemu import kill_if_hung
 from girginosvm.hypervisor.libvirt.managed_domains import (
     find_domain,
@@ -96,6 +97,7 @@ class LibvirtDomains:
             f"shutting down {vm}",
             lambda connection: _shutdown(connection, vm, generation),
             timeout_s=_GUEST_REQUEST_TIMEOUT_S,
+            asks_guest=True,
         )
 
     async def power_off(self, vm: str, *, generation: int) -> None:
@@ -113,6 +115,7 @@ class LibvirtDomains:
             f"rebooting {vm}",
             lambda connection: _reboot(connection, vm, generation, count, force),
             timeout_s=_GUEST_REQUEST_TIMEOUT_S,
+            asks_guest=True,
         )
 
     async def undefine(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
@@ -135,8 +138,8 @@ class LibvirtDomains:
 
     async def guest_addresses(self, vm: str) -> dict[str, tuple[str, ...]]:
         """Return the IP addresses by MAC address, as the guest agent reports them."""
-        return await self._call_for_vm(
-            vm, f"asking {vm} for its addresses", lambda connection: _guest_addresses(connection, vm), timeout_s=6
+        return await self._connection.call_separately(
+            f"asking {vm} for its addresses", lambda connection: read_addresses(connection, vm)
         )
 
     def events(self) -> AsyncIterator[DomainEvent]:
@@ -144,7 +147,13 @@ class LibvirtDomains:
         return self._connection.events()
 
     async def _call_for_vm(
-        self, vm: str, action: str, work: Callable[[Any], AnswerT], *, timeout_s: float = _CALL_TIMEOUT_S
+        self,
+        vm: str,
+        action: str,
+        work: Callable[[Any], AnswerT],
+        *,
+        timeout_s: float = _CALL_TIMEOUT_S,
+        asks_guest: bool = False,
     ) -> AnswerT:
         lock = self._locks[vm]
         try:
@@ -153,7 +162,8 @@ class LibvirtDomains:
         except TimeoutError as error:
             detail = f"{action}: an earlier libvirt call for this VM has not finished"
             raise HostError("libvirt-timeout", detail) from error
-        return await self._connection.call(action, work, timeout_s=timeout_s, on_finished=lock.release)
+        call = self._connection.call_separately if asks_guest else self._connection.call
+        return await call(action, work, timeout_s=timeout_s, on_finished=lock.release)
 
 
 # The functions below run in threads of the connection. libvirt-python has no types, so domains are ``Any``.
@@ -165,13 +175,6 @@ def _disk_sizes(connection: Any, vm: str) -> dict[str, int]:
         with contextlib.suppress(libvirt.libvirtError):  # its file is missing, or the storage does not report a size
             sizes[disk.path] = int(domain.blockInfo(disk.target)[0])
     return sizes
-
-
-def _guest_addresses(connection: Any, vm: str) -> dict[str, tuple[str, ...]]:
-    interfaces = require_domain(connection, vm).interfaceAddresses(libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT)
-    return {
-        item["hwaddr"]: tuple(own["addr"] for own in item["addrs"]) for item in interfaces.values() if item["addrs"]
-    }
 
 
 def _define(connection: Any, spec: DomainSpec) -> None:
@@ -239,19 +242,6 @@ def create_directories(connection: Any, sockets: Iterable[str], logs: Iterable[s
         raise HostError("directory-refused", f"cannot create {error.filename}: {error.strerror}") from error
 
 
-def _ask_guest(domain: Any, by_agent: Any, by_acpi: Any) -> str:
-    """Call ``by_agent`` when the guest agent is connected. If that fails, or there is none, call ``by_acpi``."""
-    if parse_domain(domain.XMLDesc(0)).agent_connected:
-        try:
-            by_agent()
-            return "agent"
-        except libvirt.libvirtError:
-            if not domain.isActive():  # it shut down before the agent's answer arrived
-                return "agent"
-    by_acpi()
-    return "acpi"
-
-
 def _shutdown(connection: Any, vm: str, generation: int) -> str:
     domain = find_domain(connection, vm)
     if domain is None:
@@ -259,12 +249,7 @@ def _shutdown(connection: Any, vm: str, generation: int) -> str:
     require_managed(domain, generation)
     if not domain.isActive():
         return ""
-    button = libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN if connection.getType() == "QEMU" else 0
-    return _ask_guest(
-        domain,
-        lambda: domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_GUEST_AGENT),
-        lambda: domain.shutdownFlags(button),
-    )
+    return request_shutdown(domain)
 
 
 def _power_off(connection: Any, vm: str, generation: int, ended_by_host: set[str]) -> None:
@@ -297,20 +282,17 @@ def _reboot(connection: Any, vm: str, generation: int, count: int, force: bool) 
         raise HostError("domain-off", f"cannot reboot {domain.name()}: it is not running")
     write_metadata(domain, msgspec.structs.replace(metadata, reboots=count))
     try:
-        return _request_reboot(domain, force, acpi=connection.getType() == "QEMU")
+        return _request_reboot(domain, force)
     except libvirt.libvirtError:
         write_metadata(domain, metadata)  # libvirt refused, so the request was not carried out
         raise
 
 
-def _request_reboot(domain: Any, force: bool, *, acpi: bool) -> str:
+def _request_reboot(domain: Any, force: bool) -> str:
     if force:
         domain.reset(0)
         return "reset"
-    button = libvirt.VIR_DOMAIN_REBOOT_ACPI_POWER_BTN if acpi else 0
-    return _ask_guest(
-        domain, lambda: domain.reboot(libvirt.VIR_DOMAIN_REBOOT_GUEST_AGENT), lambda: domain.reboot(button)
-    )
+    return request_reboot(domain)
 
 
 def _undefine(connection: Any, vm: str, generation: int, *, keep_tpm: bool, keep_variables: bool) -> None:

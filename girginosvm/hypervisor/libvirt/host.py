@@ -18,7 +18,7 @@ from girginosvm.hypervisor.libvirt.devices import LibvirtDevices
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 from girginosvm.hypervisor.libvirt.facts import LibvirtFacts
 from girginosvm.hypervisor.libvirt.firmware import LibvirtFirmwareStates
-from girginosvm.hypervisor.libvirt.guest_agents import LibvirtGuestAgents
+from girginosvm.hypervisor.libvirt.guest_agents import GuestClocks, LibvirtGuestAgents
 from girginosvm.hypervisor.libvirt.migration import LibvirtMigrations
 from girginosvm.hypervisor.libvirt.snapshots import LibvirtSnapshots
 from girginosvm.hypervisor.libvirt.usage import LibvirtUsage
@@ -47,6 +47,8 @@ class LibvirtHost:
         image_sources: tuple[str, ...] = (),
     ) -> None:
         self._connection, self._observer = LibvirtConnection(libvirt_uri), LibvirtConnection(libvirt_uri)
+        self._clocks = GuestClocks(self._connection)
+        self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
         domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir))
         self.domains: Domains = with_failpoints(domains, "domains")
         self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection), "migrations")
@@ -73,3 +75,4 @@ class LibvirtHost:
         """Close the connections to libvirt."""
         await self._connection.close()
         await self._observer.close()
+        await self._clocks.close()

@@ -5,6 +5,7 @@ Each call has a connection and a thread of its own, so that no guest delays anot
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import libvirt
@@ -12,6 +13,7 @@ import libvirt
 from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domains import end_guest
+from girginosvm.hypervisor.libvirt.guest_agents import request_shutdown
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, look_up_domain, metadata_of
 
 
@@ -36,11 +38,11 @@ class RunningGuests:
 
     async def press_power_button(self, vm: str) -> None:
         """Ask the guest to shut down by ACPI, which occupies none of libvirt's few threads for long."""
-        await self._ask(vm, libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
+        await self._ask(vm, lambda domain: domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN))
 
     async def ask_to_shut_down(self, vm: str) -> None:
         """Ask the guest through its guest agent, or by ACPI if that does not answer."""
-        await self._ask(vm, libvirt.VIR_DOMAIN_SHUTDOWN_DEFAULT)
+        await self._ask(vm, request_shutdown)
 
     async def power_off(self, vm: str) -> None:
         """End the guest at once, also if its QEMU hangs."""
@@ -51,7 +53,7 @@ class RunningGuests:
 
         await self._connection.call_separately(f"powering off {vm}", end, timeout_s=60)
 
-    async def _ask(self, vm: str, flags: int) -> None:
+    async def _ask(self, vm: str, request: Callable[[Any], object]) -> None:
         def ask(connection: Any) -> None:
             domain = find_running(connection, vm)
             if domain is None:
@@ -61,7 +63,7 @@ class RunningGuests:
             # A paused guest may be one side of a migration, so only the agent resumes it. And a guest that was asked
             # during a migration could go off on the target, where it would count as stopped by itself.
             if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING and not _has_job(domain):
-                domain.shutdownFlags(flags)
+                request(domain)
 
         await self._connection.call_separately(f"shutting down {vm}", ask, timeout_s=70)
 

@@ -26,6 +26,7 @@ from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, set_disk_path, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories
+from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
@@ -170,17 +171,14 @@ def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
     return consistency
 
 
-def _has_agent(domain: Any) -> bool:
-    return parse_domain(domain.XMLDesc(0)).agent_connected and domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
-
-
 def _freeze(domain: Any) -> bool:
     """A guest cannot prevent its snapshot by not answering."""
-    if not _has_agent(domain):
+    if not has_agent(domain):
         return False
     try:
-        libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-freeze"}', _FREEZE_TIMEOUT_S, 0)
-    except libvirt.libvirtError:
+        with agent_turn(domain, "freeze", timeout_s=_FREEZE_TIMEOUT_S, wait_s=2 * _FREEZE_TIMEOUT_S):
+            libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-freeze"}', _FREEZE_TIMEOUT_S, 0)
+    except (libvirt.libvirtError, HostError):
         return False
     return True
 
@@ -213,9 +211,9 @@ def _resume(domain: Any) -> None:
         if pause.get("before") == "paused":
             domain.suspend()
         _note_pause(domain, None)
-    if _has_agent(domain):
+    if has_agent(domain):  # a frozen guest cannot wait for a turn; it also thaws if its answer comes too late
         with contextlib.suppress(libvirt.libvirtError):  # then it has not frozen anything either
-            libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-thaw"}', _FREEZE_TIMEOUT_S, 0)
+            libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-thaw"}', BRIEF_TIMEOUT_S, 0)
 
 
 def _save_memory(domain: Any, path: str) -> None:

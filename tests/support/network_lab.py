@@ -188,6 +188,7 @@ class Guest(Namespace):
                 f"route add {route['to']} via {route['via']} dev eth0 {'onlink' if route.get('on-link') else ''}"
                 for route in config.get("routes", ())
             ),
+            *([f"route add default via {config['gateway4']} dev eth0"] if "gateway4" in config else ()),
             "link show eth0",  # this makes the kernel notice the carrier now
         )
         node.ip(f"link show {self.nic.tap}", f"link show {self.nic.bridge}")

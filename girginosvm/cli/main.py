@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import IO, Final
 
-from girginosvm.cli import commands, local, remote
+from girginosvm.cli import commands, local, remote, table_additions
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import CliCommand, Invocation
@@ -185,7 +185,11 @@ class CommandLine:
             shown = map(output.escape_control_characters, lines) if self._console.stdout_is_tty else lines
             self._console.stdout.writelines(f"{line}\n" for line in shown)
             return 0
+        if command["name"] == "node list" and invocation.is_table and not invocation.values.get("fields"):
+            table_additions.add_memory_in_use(value["items"], client)
         self._console.print_result(value, invocation)
+        if command["name"] == "vm list" and invocation.is_table:
+            self._print_note(table_additions.restart_note(value["items"]))
         if command["name"] == "vm top" and value["unreachable"]:
             self._console.print_message(f"not shown: the VMs of unreachable nodes ({', '.join(value['unreachable'])})")
         if command["name"] == "doctor":
@@ -196,12 +200,18 @@ class CommandLine:
         if command["name"] == "node evacuation" and invocation.is_table:
             from girginosvm.cli.display.progress import evacuation_summary  # rarely needed
 
-            self._console.stdout.flush()
-            self._console.print_message(evacuation_summary(value))
+            self._print_note(evacuation_summary(value))
+            self._print_note(table_additions.quorum_warning(value["node"], client))
         if next_cursor:
             self._console.stdout.flush()  # the hint belongs below the table
             self._console.print_message(f"more rows follow; for the next page: --cursor {next_cursor}")
         return exit_code_of(command["name"], value)
+
+    def _print_note(self, text: str) -> None:
+        """Print a text below the table, unless it is empty."""
+        if text:
+            self._console.stdout.flush()
+            self._console.print_message(text)
 
     def _run_offline_doctor(self, invocation: Invocation, reason: str) -> int:
         """Check this node from its files. ``reason`` says why the agent did not answer."""

@@ -11,7 +11,7 @@ not know is stored in ``extra``:
 * ``sensitive``: a secret that is sent unchanged, such as a join token. The CLI can read it, like fields with
   ``secret``, from a file or from standard input, because other users can see command lines.
 * ``separated``: the entries of this list never contain commas or blanks, so the CLI accepts several in one argument.
-* ``wants``: describes ``pattern`` in error messages: "expected ...".
+* ``wants``: describes ``pattern`` in error messages: "expected ...". Forms get it as ``x-rule``.
 * ``since``: the version of the command that introduced the field, if it was not the first (``core.feature_levels``).
 * ``form``: ``{"group": ..., "hint": ...}`` for the panel. ``hint``: the panel's text for it, if not by name.
 """
@@ -22,6 +22,11 @@ import typing
 from typing import Annotated, Any, Final
 
 import msgspec
+
+from girginosvm.core.texts.messages import MESSAGES
+
+# By these codes the panel finds the translation of a rule.
+_RULE_CODES: Final = {text: code for code, text in MESSAGES.items() if code.startswith("wants.")}
 
 NAME_PATTERN: Final = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
 
@@ -62,6 +67,8 @@ def field(
     schema: dict[str, Any] = {
         f"x-{name}": value for name, value in extra.items() if name in ("unit", "ref", "form", "flag", "file")
     }
+    if pattern_help:
+        schema["x-rule"] = {"code": _RULE_CODES.get(pattern_help, ""), "text": pattern_help}
     if secret:
         schema["writeOnly"] = True
     return msgspec.Meta(

@@ -38,3 +38,13 @@ async def ask_node(
             "node-unreachable",
             phrase("node {name} did not answer within {timeout_s} s", name=name, timeout_s=f"{timeout_s:g}"),
         ) from error
+    except Unavailable as error:
+        if error.code != "node-unreachable":
+            raise
+        name = await context.read(lambda reader: node_name(reader, node))
+        raise Unavailable(
+            "node-unreachable",
+            phrase("node {name} is unreachable", name=name),
+            hint=phrase("check its host and the network between the nodes: girginosvm node list"),
+            retry_after_s=2,
+        ) from error

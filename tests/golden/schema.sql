@@ -527,7 +527,7 @@ CREATE INDEX vm_pinning_node ON vm_pinning (node);
 CREATE TABLE vm_processor (
   vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
-CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL, guest TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE TRIGGER surplus_booked AFTER INSERT ON vm_surplus BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes + new.memory_bytes, vcpus = vcpus + new.vcpu WHERE node = new.node;
 END;

@@ -29,6 +29,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
         "cpus",
         "memory_mb",
         "memory_used_mb",
+        "memory_in_use_bytes",
         "vms",
         "acceleration",
         "os",

@@ -24,6 +24,8 @@ _FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 _UNITS: Final = (("_mb", MIB), ("_gb", GIB), ("_bytes", 1))
 # Kinds of operations whose released names differ from the command.
 KIND_TITLES: Final = {"vm.destroy": "vm.delete"}
+# Fields whose released names would mislead as titles.
+_TITLES: Final = {"memory_used_mb": "memory_provisioned"}
 # Nested lists of texts that do not fit into a table: the columns before the text, the text, and the line below it.
 _TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
     "checks": (("state", "name"), "says", "next"),
@@ -103,10 +105,10 @@ def write(
     elif form == "csv":
         _csv(rows if rows is not None else [value], columns, out, terminal, with_titles=with_titles)
     elif rows is not None:
-        rows = [_mark_stale(row) for row in rows]
+        rows = [_mark_later_size(_mark_stale(row)) for row in rows]
         _table(rows, columns or _scalar_columns(rows), out, terminal, may_drop=may_drop)
     else:
-        _write_fields(_drop_message_parts(_mark_stale(value)), out, terminal)
+        _write_fields(_drop_message_parts(_mark_later_size(_mark_stale(value))), out, terminal)
 
 
 # Keys of a message: its text, and the code and values from which the text was formatted.
@@ -143,6 +145,17 @@ def _mark_stale(value: Any) -> Any:
     if "seen_at" in value:  # a node; programs get the released name of the state
         return {**value, "state": "unreachable"} if value.get("state") == "silent" else value
     return {**value, "state": f"was {value['state']}"} if "state" in value else value
+
+
+def _mark_later_size(value: Any) -> Any:
+    """Show the size that a guest has, and beside it the one that it gets with its next reboot."""
+    if not isinstance(value, dict) or not value.get("restart_needed"):
+        return value
+    marked = dict(value)
+    for name in ("vcpu", "memory_mb"):
+        if name in value and (present := marked.pop(f"running_{name}", None)) is not None:
+            marked[name] = f"{format_cell(name, present)} ({format_cell(name, value[name])} after reboot)"
+    return marked
 
 
 def _is_unicode(out: IO[str]) -> bool:
@@ -196,6 +209,7 @@ def format_cell(name: str, value: Any) -> str:
 
 def column_title(name: str) -> str:
     """Return the title of a column, without the unit, which each cell has."""
+    name = _TITLES.get(name, name)
     for ending, _ in _UNITS:
         name = name.removesuffix(f"{ending}_s").removesuffix(ending)
     return name.replace("_", " ").upper()

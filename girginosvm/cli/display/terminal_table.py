@@ -51,6 +51,7 @@ _DROP_ORDER: Final = (
     "since",
     "bridge",
     "cpus",
+    "memory_in_use_bytes",
     "memory_used_mb",
     "api",
     "memory_mb",

@@ -26,6 +26,9 @@ COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "w
     "index": "created_index",
     "at": "at_ms",
     "actor": "actor_name",
+    # This is all that a row shows, for `search~word`. An actor that is a node may be stored by its ID.
+    "search": f"concat_ws(' ', {SHOWN_TEXT}(text, 'event.' || kind), kind, actor_name, why, node, "
+    "(SELECT group_concat(n.name, ' ') FROM node n WHERE n.id IN (node, actor_name)))",
 }
 # Permissions needed in addition to `event.read`, by the resource and by the kind of the event.
 _RESOURCE_PERMISSIONS: Final = {"user": "user.read", "token": "token.read"}

@@ -12,6 +12,7 @@ from girginosvm.core.host.pool_paths import default_format, lvm_names
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.hardware import legacy
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots
@@ -21,19 +22,25 @@ from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_DISKS: Final = 16
 Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", unit="GiB")]
 Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
-_OTHER_DISKS: Final = phrase("get other disks")
 
 
-def get_changeable_vm(tx: Tx, vm: str, what: Message = _OTHER_DISKS) -> Vm:
+def get_changeable_vm(tx: Tx, vm: str, what: Message) -> Vm:
     """Return a VM whose disks can be changed. Otherwise ``what`` completes "the VM cannot ..." in the error."""
     row = tasks.get_own_vm(tx, vm)
     replicas.require_local_disks(tx, row, what)
     require_no_snapshots(tx, row, what)
     return row
+
+
+@since(level=3, before=legacy.refused_change)
+def _refused_change(tx: Tx, what: Message) -> Message:
+    """Return the words for a refusal. Refusals are stored, so older feature levels keep theirs."""
+    return what
 
 
 def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
@@ -86,7 +93,7 @@ class AddDisk(Command, frozen=True, kw_only=True):
     pool: Annotated[str, field("Storage pool; empty: that of the first disk.", resource="pool", max_length=63)] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm)
+        row = get_changeable_vm(tx, self.vm, _refused_change(tx, phrase("have a disk added")))
         disks = disks_of(tx, self.vm)
         number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks})
         if number == MAX_DISKS:
@@ -149,7 +156,7 @@ class GrowDisk(Command, frozen=True, kw_only=True):
     number: Number = 0
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm)
+        row = get_changeable_vm(tx, self.vm, _refused_change(tx, phrase("have a disk enlarged")))
         disk, size_bytes = _get_disk(tx, row, self.number), self.size_gb * GIB
         if size_bytes < disk.size_bytes:
             detail = phrase(
@@ -199,7 +206,7 @@ class DetachDisk(Command, frozen=True, kw_only=True):
     purge: Annotated[bool, field("Also delete the disk, with all data on it.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm)
+        row = get_changeable_vm(tx, self.vm, _refused_change(tx, phrase("have a disk removed")))
         if _get_disk(tx, row, self.number).n == 0:
             hint = phrase("to replace it: girginosvm vm rebuild {name}", name=row.name)
             raise Conflict("disk-unsupported", phrase("the first disk of a VM cannot be removed"), hint=hint)

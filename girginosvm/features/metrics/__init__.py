@@ -25,6 +25,7 @@ MANIFEST: Final = Feature(
         requests.ShowNodeHistory,
         requests.ListVmLoad,
         requests.ListNodeLoad,
+        requests.ListHostLoad,
         requests.ExportMetrics,
     ),
     handlers=_handlers,

@@ -16,13 +16,15 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files, requests
 from girginosvm.features.metrics.prometheus import format_metrics
-from girginosvm.features.metrics.requests import LoadHistory, VmLoad, VmLoads
+from girginosvm.features.metrics.requests import HostLoad, HostLoads, LoadHistory, NodeLoad, VmLoad, VmLoads
 from girginosvm.features.metrics.sampler import present_loads
-from girginosvm.features.node.service import node_name
+from girginosvm.features.node.service import node_name, stale_nodes
 from girginosvm.features.vm.queries import node_id_of
+from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
 _TIMEOUT_S: Final = 5.0
+_HOST_TIMEOUT_S: Final = 2.0  # `node list` waits for it
 _ORDERS: Final[dict[str, Callable[[VmLoad], float]]] = {
     "cpu": lambda load: load.cpu_percent,
     "memory": lambda load: load.memory_bytes,
@@ -40,7 +42,8 @@ async def _ask(context: NodeContext, node: str, path: str, actor: Actor, answer:
     except (TimeoutError, Unavailable) as error:
         name = await context.read(lambda reader: node_name(reader, node))
         detail = phrase("cannot read the load: node {name}, which measures it, is unreachable", name=name)
-        raise Unavailable("node-unreachable", detail, hint="girginosvm node list", retry_after_s=5) from error
+        hint = phrase("check its host and the network between the nodes: girginosvm node list")
+        raise Unavailable("node-unreachable", detail, hint=hint, retry_after_s=5) from error
 
 
 async def _own_vms(context: NodeContext) -> list[Row]:
@@ -61,17 +64,35 @@ async def _vm_history(context: NodeContext, request: requests.ShowVmHistory, act
     return await _node_history(context, requests.ShowNodeHistory(node=node, vm=request.vm, range=request.range), actor)
 
 
-async def _node_load(context: NodeContext, request: requests.ListNodeLoad, actor: Actor) -> VmLoads:
+async def _node_load(context: NodeContext, request: requests.ListNodeLoad, actor: Actor) -> NodeLoad:
     if request.node != context.node:
-        return await _ask(context, request.node, "load", actor, VmLoads)
+        return await _ask(context, request.node, "load", actor, NodeLoad)
     return await asyncio.to_thread(_own_loads, context, await _own_vms(context))
 
 
-def _own_loads(context: NodeContext, rows: list[Row]) -> VmLoads:
+def _own_loads(context: NodeContext, rows: list[Row]) -> NodeLoad:
     loads = present_loads(context)
     running = (row for row in rows if row["id"] in loads)
     names = {row["id"]: {"id": row["id"], "name": row["name"], "node": context.node_name} for row in running}
-    return VmLoads([VmLoad(**msgspec.structs.asdict(loads[vm]), **fields) for vm, fields in names.items()])
+    items = [VmLoad(**msgspec.structs.asdict(loads[vm]), **fields) for vm, fields in names.items()]
+    return NodeLoad(items, host=loads.get(""))
+
+
+async def _host_loads(context: NodeContext, request: requests.ListHostLoad, actor: Actor) -> HostLoads:
+    def reachable_nodes(reader: Reader) -> list[Row]:
+        stale = stale_nodes(reader)
+        return [row for row in reader.all("SELECT id, name FROM node ORDER BY name, id") if row["id"] not in stale]
+
+    async def load_of(node: Row) -> HostLoad | None:
+        try:
+            async with asyncio.timeout(_HOST_TIMEOUT_S):
+                host = (await _node_load(context, requests.ListNodeLoad(node=node["id"]), actor)).host
+        except (Problem, TimeoutError):
+            return None
+        return HostLoad(**msgspec.structs.asdict(host), **node) if host else None
+
+    loads = await asyncio.gather(*map(load_of, await context.read(reachable_nodes)))
+    return HostLoads([load for load in loads if load])
 
 
 async def _top(context: NodeContext, request: requests.ListVmLoad, actor: Actor) -> VmLoads:
@@ -108,5 +129,6 @@ HANDLERS: Final[dict[type, object]] = {
     requests.ShowNodeHistory: _node_history,
     requests.ListVmLoad: _top,
     requests.ListNodeLoad: _node_load,
+    requests.ListHostLoad: _host_loads,
     requests.ExportMetrics: _export,
 }

@@ -51,6 +51,25 @@ class VmLoads(msgspec.Struct, frozen=True):
     unreachable: list[str] = []
 
 
+class NodeLoad(VmLoads, frozen=True):
+    """The load of a node's VMs. ``host``: that of the whole host; null if it has not been measured yet."""
+
+    host: Load | None = None
+
+
+class HostLoad(Load, frozen=True):
+    """The load of the host of a node."""
+
+    id: str
+    name: str
+
+
+class HostLoads(msgspec.Struct, frozen=True):
+    """Nodes that are unreachable, or have not measured their load yet, are missing."""
+
+    items: list[HostLoad]
+
+
 @action("GET /v1/vms/{vm}/metrics", permission="vm.read", summary="Show the past load of a VM", response=LoadHistory)
 class ShowVmHistory(AgentRequest, frozen=True, kw_only=True):
     """What its present node has measured."""
@@ -86,12 +105,17 @@ class ListVmLoad(AgentRequest, frozen=True, kw_only=True):
 
 
 @action(
-    "GET /v1/nodes/{node}/load", permission="vm.read", summary="Show the load of the VMs of a node", response=VmLoads
+    "GET /v1/nodes/{node}/load", permission="vm.read", summary="Show the load of the VMs of a node", response=NodeLoad
 )
 class ListNodeLoad(AgentRequest, frozen=True, kw_only=True):
     """Averages over ten seconds, in no order."""
 
     node: NodeRef
+
+
+@action("GET /v1/load/nodes", permission="vm.read", summary="Show the load of all hosts", response=HostLoads)
+class ListHostLoad(AgentRequest, frozen=True, kw_only=True):
+    """Averages over ten seconds. The memory is what is in use, unlike the provisioned `memory_used_mb` of a node."""
 
 
 @action("GET /metrics", permission="node.read", summary="Export the counters of this node for Prometheus")

@@ -24,6 +24,9 @@ COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "s
     "node": "node_name",
     "created_at": "created_at_ms",
     "finished_at": "finished_at_ms",
+    # This is all that a row shows, for `search~word`.
+    "search": f"concat_ws(' ', kind, subject_name, subject_id, node, node_name, actor, {SHOWN_TEXT}(step, 'step'), "
+    "problem)",
 }
 
 # How users see problems that commands store, by their beginning. Stored texts never change.

@@ -31,6 +31,19 @@ class VmSize(msgspec.Struct, frozen=True):
         return VmSize(max(self.vcpu, other.vcpu), max(self.memory_bytes, other.memory_bytes))
 
 
+class RunningGuest(msgspec.Struct, frozen=True):
+    """The size of a guest that needs a restart, and the names of the settings that it gets only then."""
+
+    vcpu: int
+    memory_bytes: int
+    changes: tuple[str, ...]
+
+
+def decode_running_guest(text: str) -> RunningGuest | None:
+    """Return the guest in the column ``vm_restart.guest``, or None if none was reported."""
+    return msgspec.json.decode(text, type=RunningGuest) if text else None
+
+
 class DesiredDisk(msgspec.Struct, frozen=True):
     """A disk. ``pool`` is the path of its pool. ``base`` is the image's path on this node; empty for a blank or adopted
     disk. ``waiting_for`` is the reason why the image is not on this node yet, or None. ``is_replicated``: DRBD has the
@@ -109,6 +122,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     reported_agent: bool = False
     reported_problem: str = ""
     reported_lacks: str = ""
+    reported_guest: RunningGuest | None = None
     booked: VmSize | None = None  # None if the size of the guest is not reported: below level 3, or if it was adopted
     reported_processor: GuestProcessor | None = None
 

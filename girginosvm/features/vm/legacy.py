@@ -40,3 +40,8 @@ def keep_generation(tx: Tx, row: UnmanagedVm) -> int:
 def number_in_order(tx: Tx, vm: str, nics: tuple[ObservedNic, ...]) -> list[int]:
     """Number the interfaces of an adopted VM without gaps."""
     return list(range(len(nics)))
+
+
+def state_for_events(tx: Tx, state: str, observed_generation: int) -> str:
+    """Before version 3 of ``ReportVm``, a VM that was still being built could be announced as stopped."""
+    return state

@@ -19,7 +19,7 @@ from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import records
-from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
+from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, decode_running_guest
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.service import get_vm
@@ -57,12 +57,13 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS 
   END AS asked_at_ms, vm.generation > ifnull(found.generation, 0) AS due, 1 AS ours,
   vm.generation, ifnull(found.problem_code, '') AS problem_code,
   ifnull(found.problem, '') AS problem, vm.created_at_ms,
-  ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '') AS plan"""
+  ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '') AS plan,
+  EXISTS (SELECT 1 FROM vm_restart WHERE vm_restart.vm = vm.id) AS restart_needed"""
 _MANAGED: Final = f"""SELECT {_COLUMNS} FROM vm
   LEFT JOIN vm_found found ON found.vm = vm.id LEFT JOIN node ON node.id = vm.node"""
 _UNMANAGED: Final = """SELECT f.id, f.created_index, f.name, '' , 'foreign', f.state, '', node.name, f.node, f.vcpu,
   f.memory_bytes, 0, '', '', '', '', '', '', f.firmware, '', 0,
-  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL, ''
+  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL, '', 0
   FROM vm_foreign f LEFT JOIN node ON node.id = f.node WHERE NOT EXISTS (SELECT 1 FROM vm WHERE vm.id = f.id)"""
 COLUMNS: Final = {
     name: name
@@ -84,6 +85,7 @@ COLUMNS: Final = {
         "acceleration",
         "agent",
         "ours",
+        "restart_needed",
     )
 } | {
     "node": "node_name",
@@ -134,6 +136,7 @@ class _ListedVm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed",
     problem_code: str
     problem: str
     created_at_ms: int | None
+    restart_needed: bool
 
 
 class _NamedDisk(records.Disk, frozen=True, kw_only=True):
@@ -174,7 +177,21 @@ def _json_list(texts: frozenset[str]) -> str:
     return msgspec.json.encode(sorted(texts)).decode()
 
 
-def _vm_fields(row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
+def _restart_fields(reader: Reader, row: _ListedVm) -> dict[str, Any]:
+    """The fields of a ``Vm`` that say what its guest has until it is restarted."""
+    stored = reader.one("SELECT * FROM vm_restart WHERE vm = ?", (row.id,)) if row.restart_needed else None
+    guest = decode_running_guest(stored.get("guest", "")) if stored else None
+    if guest is None:
+        return {"restart_needed": row.restart_needed}
+    return {
+        "restart_needed": True,
+        "restart_changes": list(guest.changes),
+        "running_vcpu": None if guest.vcpu == row.vcpu else guest.vcpu,
+        "running_memory_mb": None if guest.memory_bytes == row.memory_bytes else guest.memory_bytes // MIB,
+    }
+
+
+def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
     """The fields of a ``Vm`` from a row of ``_MANAGED`` or ``_UNMANAGED``."""
     return {
         "id": row.id,
@@ -188,6 +205,7 @@ def _vm_fields(row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
         "node": row.node_name or row.node,
         "vcpu": row.vcpu,
         "memory_mb": row.memory_bytes // MIB,
+        **_restart_fields(reader, row),
         "disk_gb": row.disk_bytes // GIB,
         "addresses": row.addresses.split(),
         "macs": row.macs.split(),
@@ -281,7 +299,8 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
             numbered_fields=frozenset({"addresses"}),
             sql_params=(_json_list(overlay.stale_nodes),),
         )
-        return Vms([Vm(**_vm_fields(to_record(_ListedVm, row), overlay)) for row in rows], cursor, reader.applied_index)
+        items = [Vm(**_vm_fields(reader, to_record(_ListedVm, row), overlay)) for row in rows]
+        return Vms(items, cursor, reader.applied_index)
 
 
 @action("GET /v1/vms/{vm}", cli="vm show", permission="vm.read", summary="Show a VM", response=VmDetail)
@@ -308,7 +327,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
         details = get_vm(reader, self.vm)
         options, processor = get_options(reader, self.vm), processors.get_settings(reader, self.vm)
         return VmDetail(
-            **_vm_fields(row, overlay),
+            **_vm_fields(reader, row, overlay),
             disks=_disks(reader, self.vm),
             nics=_nics(reader, self.vm),
             limits=options.limits,
@@ -320,7 +339,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             machine_type=processor.machine_type,
             pinning=find_pinning(reader, self.vm, row.node),
             adopted=details.adopted,
-            restart_needed=bool(reader.one("SELECT 1 FROM vm_restart WHERE vm = ?", (self.vm,))),
+            snapshots=len(reader.column("SELECT name FROM snapshot WHERE vm = ? ORDER BY name", (self.vm,))),
             ssh_keys=msgspec.json.decode(details.ssh_keys),
             notes=details.notes,
             anti_affinity=details.anti_affinity,

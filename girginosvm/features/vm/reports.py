@@ -15,18 +15,26 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.vm import legacy
 from girginosvm.features.vm.capacity import book_guest, booked_size
-from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, VmSize
+from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, RunningGuest, VmSize
 from girginosvm.features.vm.records import Vm, disks_of, find_observed, find_vm
 from girginosvm.features.vm.rows import retain_disk
 from girginosvm.features.vm.service import get_vm, skip_reboots
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 # Limits of one report, so that it fits into a log entry.
 _MAX_REPORT_DOMAINS: Final = 1000
 _MAX_REPORT_BYTES: Final = 128 * 1024
+
+
+@since(version=3, before=legacy.state_for_events)
+def _state_for_events(tx: Tx, state: str, observed_generation: int) -> str:
+    """Return the state that an event announces. It is empty for a VM that is off because it is still being built."""
+    return "" if state == "stopped" and observed_generation == 0 else state
 
 
 @action(
@@ -68,6 +76,7 @@ class ReportVm(
     step_message: Annotated[Message | None, field("Code and values of the step.", since=3)] = None
     problem_message: Annotated[Message | None, field("Code and values of the problem.", since=3)] = None
     guest_size: Annotated[VmSize | None, field("Size of the guest, if another one is booked.", since=3)] = None
+    guest: Annotated[RunningGuest | None, field("The guest, if it needs a restart.", since=3)] = None
     stopped_generation: Annotated[
         int, field("Generation whose request to stop is done, although the VM is not complete.", ge=0, since=3)
     ] = 0
@@ -106,11 +115,9 @@ class ReportVm(
             # Until the domain is defined with the newest size, a guest can still be started with an earlier one.
             is_current = self.observed_generation >= row.generation
             book_guest(tx, row, self.guest_size if is_current else self.guest_size.at_least(booked_size(tx, row)))
-        if self.lacks:
-            tx.execute("INSERT OR REPLACE INTO vm_restart VALUES (?, ?)", (self.vm, self.lacks))
-        else:
-            tx.execute("DELETE FROM vm_restart WHERE vm = ?", (self.vm,))
-        if before is None or before.state != self.state:
+        self._save_missing_changes(tx)
+        state = _state_for_events(tx, self.state, generation)
+        if state and (before is None or _state_for_events(tx, before.state, before.generation) != state):
             code = f"vm.{self.state}" if self.reason else f"vm.{self.state}.bare"
             tx.event(f"vm.{self.state}", "vm", self.vm, event_text(code, name=row.name, reason=self.reason))
         if self.problem_code and (before is None or before.problem != self.problem):
@@ -136,6 +143,15 @@ class ReportVm(
         elif self.step:
             operations.set_step(tx, self.vm, self.step_message or self.step)
         return {"vm": self.vm}
+
+    def _save_missing_changes(self, tx: Tx) -> None:
+        if not self.lacks:
+            tx.execute("DELETE FROM vm_restart WHERE vm = ?", (self.vm,))
+            return
+        tx.execute("INSERT OR REPLACE INTO vm_restart (vm, lacks) VALUES (?, ?)", (self.vm, self.lacks))
+        if self.guest is not None:
+            guest = msgspec.json.encode(self.guest).decode()
+            tx.execute("UPDATE vm_restart SET guest = ? WHERE vm = ?", (guest, self.vm))
 
     def _delete_vm(self, tx: Tx, vm: Vm) -> dict[str, str]:
         keeps_disks = vm.deletion == "keep"

@@ -47,7 +47,12 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True):
 class Vm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM. ``desired``: the power state that users requested. ``state``: the state that its node last reported.
     ``heard``: whether ``state`` is current; false: it is the last known state, because the VM's node is unreachable or
-    the node that answers is cut off from the cluster. ``pending``: a request that has not been carried out yet."""
+    the node that answers is cut off from the cluster. ``pending``: a request that has not been carried out yet.
+
+    ``restart_needed``: the guest gets a change only with a reboot by girginosvm, or at its next start.
+    ``restart_changes`` names these changes: vcpu, memory, firmware, processor, disks, iso (also the boot order), nics.
+    ``running_vcpu`` and ``running_memory_mb``: what the guest has until then; null if that is ``vcpu`` or
+    ``memory_mb``."""
 
     id: str
     name: str
@@ -60,6 +65,10 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     node: str
     vcpu: int
     memory_mb: int
+    restart_needed: bool
+    restart_changes: list[str] = []
+    running_vcpu: int | None = None
+    running_memory_mb: int | None = None
     disk_gb: int
     addresses: list[str]
     macs: list[str]
@@ -97,9 +106,9 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VmDetail(Vm, frozen=True, kw_only=True):
-    """A VM with its disks, network interfaces, placement and latest operations. ``restart_needed``: the guest gets a
-    change only with a reboot by girginosvm, or at its next start. ``pinning``: its dedicated cores. ``cpu_model`` and
-    ``machine_type``: what it gets at its next start; empty until its node has reported them."""
+    """A VM with its disks, network interfaces, placement and latest operations. ``pinning``: its dedicated cores.
+    ``cpu_model`` and ``machine_type``: what it gets at its next start; empty until its node has reported them.
+    ``snapshots``: how many it has."""
 
     disks: list[Disk]
     nics: list[Nic]
@@ -112,7 +121,7 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     machine_type: str = ""
     pinning: Pinning | None
     adopted: bool
-    restart_needed: bool
+    snapshots: int = 0
     ssh_keys: list[str]
     notes: str
     anti_affinity: str

@@ -212,4 +212,6 @@ END;
 """,
         level=3,
     ),
+    # guest: a ``RunningGuest`` in JSON; empty until the node has reported one.
+    SchemaChange(13, "ALTER TABLE vm_restart ADD COLUMN guest TEXT NOT NULL DEFAULT '';\n", level=3),
 )

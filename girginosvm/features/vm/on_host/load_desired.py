@@ -22,7 +22,7 @@ from girginosvm.features.network.records import Interface, interfaces
 from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica.service import is_device
-from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm, VmSize
+from girginosvm.features.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm, VmSize, decode_running_guest
 from girginosvm.features.vm.options import decode_options
 from girginosvm.features.vm.records import Disk, LeftoverKind, StoredTask, Vm
 from girginosvm.state.reader import Reader
@@ -167,6 +167,7 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
         extras[task.vm]["is_stopped_during_task"] = bool(reader.one(_LATER_STOP, (task.vm, task.created_index)))
     for row in rows_of("vm_restart"):
         extras[row["vm"]]["reported_lacks"] = row["lacks"]
+        extras[row["vm"]]["reported_guest"] = decode_running_guest(row.get("guest", ""))
     for row in rows_of("vm_option"):
         options = extras[row["vm"]]["options"] = decode_options(row["options"])
         if options.iso and not images.local_file(reader, options.iso, context.node):

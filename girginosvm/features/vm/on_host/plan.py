@@ -306,16 +306,25 @@ def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
 
     That is ``devices``, ``size`` (which includes firmware and processor), or an empty text for nothing.
     """
+    changes = changes_at_restart(desired, domain)
+    return "devices" if {"disks", "iso", "nics"}.intersection(changes) else "size" if changes else ""
+
+
+def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tuple[str, ...]:
+    """Name the settings that a running guest gets only at its next start. ``iso`` is the drive and the boot order."""
     if desired.adopted or domain is None or not has_guest(domain):
-        return ""
-    serials = {desired.seed_serial, *map(desired.disk_serial, desired.disks)}
-    serials |= {drive_serial(boots_iso=desired.options.boots_iso)} if desired.options.iso else set()
-    if serials - {disk.serial for disk in domain.disks} or {n.mac for n in desired.nics} - {n.mac for n in domain.nics}:
-        return "devices"
-    if domain.processor and desired.processor.differ_from(domain.processor):
-        return "size"
-    size = (desired.vcpu, desired.memory_bytes, desired.firmware)
-    return "size" if size != (domain.vcpu, domain.memory_bytes, domain.firmware) else ""
+        return ()
+    serials, options = {disk.serial for disk in domain.disks}, desired.options
+    differs = {
+        "vcpu": desired.vcpu != domain.vcpu,
+        "memory": desired.memory_bytes != domain.memory_bytes,
+        "firmware": desired.firmware != domain.firmware,
+        "processor": domain.processor and desired.processor.differ_from(domain.processor),
+        "disks": {desired.seed_serial, *map(desired.disk_serial, desired.disks)} - serials,
+        "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
+        "nics": {nic.mac for nic in desired.nics} - {nic.mac for nic in domain.nics},
+    }
+    return tuple(name for name, is_different in differs.items() if is_different)
 
 
 def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomain) -> tuple[Step, ...]:

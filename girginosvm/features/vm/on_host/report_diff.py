@@ -10,8 +10,8 @@ from girginosvm.core.host.hung_domains import is_hung, not_responding
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.stored_messages import as_value, shorten
 from girginosvm.core.texts.stored_texts import as_sentence
-from girginosvm.features.vm.desired_state import DesiredVm, VmSize
-from girginosvm.features.vm.on_host.plan import guest_lacks, has_guest
+from girginosvm.features.vm.desired_state import DesiredVm, RunningGuest, VmSize
+from girginosvm.features.vm.on_host.plan import changes_at_restart, guest_lacks, has_guest
 from girginosvm.features.vm.reports import ReportVm
 
 # After these errors the request is still pending: the host has not refused it.
@@ -56,11 +56,18 @@ def build_report(
         stopped_generation=vm.generation if step and domain is None and vm.power == "off" else 0,
         disks_never_created=disks_never_created,
         lacks=guest_lacks(vm, domain) if vm.is_changeable else "",
+        guest=_running_guest(vm, domain),
         processor=None if processor == vm.reported_processor else processor,
         guest_size=_guest_size(
             vm, domain, is_current=max(observed_generation, vm.reported_generation) >= vm.generation
         ),
     )
+
+
+def _running_guest(vm: DesiredVm, domain: ObservedDomain | None) -> RunningGuest | None:
+    """Describe a guest that needs a restart. None if it needs none, or if the sizes of guests are not reported."""
+    changes = changes_at_restart(vm, domain) if vm.booked is not None else ()
+    return RunningGuest(domain.vcpu, domain.memory_bytes, changes) if domain and changes else None
 
 
 def _guest_size(vm: DesiredVm, domain: ObservedDomain | None, *, is_current: bool) -> VmSize | None:
@@ -83,6 +90,7 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
         vm.reported_agent,
         vm.reported_problem,
         vm.reported_lacks,
+        vm.reported_guest,
     )
     now = (
         report.state,
@@ -93,6 +101,7 @@ def has_changed(vm: DesiredVm, report: ReportVm, last_step: str) -> bool:
         report.agent,
         report.problem,
         report.lacks,
+        report.guest,
     )
     has_news = report.processor is not None or report.guest_size is not None
     return now != before or has_news or bool(report.step and report.step != last_step)

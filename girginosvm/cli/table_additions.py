@@ -1,0 +1,48 @@
+"""Adds to the tables of some lists what their rows do not say. Other formats have the answer of the API unchanged."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from girginosvm.cli.client import Client
+from girginosvm.cli.errors import CliError
+
+_MAX_NAMES: Final = 10
+
+
+def add_memory_in_use(nodes: list[dict[str, Any]], client: Client) -> None:
+    """Add the measured memory to the rows of `node list`. An agent that does not know it leaves them as they are."""
+    try:
+        loads = client.get("/v1/load/nodes").value["items"]
+    except CliError:
+        return
+    in_use = {load["id"]: load["memory_bytes"] for load in loads}
+    for node in nodes:
+        node["memory_in_use_bytes"] = in_use.get(node.get("id"))
+
+
+def restart_note(vms: list[dict[str, Any]]) -> str:
+    """Name the VMs of `vm list` whose guests lack a change. The text is empty if there are none."""
+    names = [vm["name"] for vm in vms if vm.get("restart_needed") and "name" in vm]
+    if not names:
+        return ""
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return f"Changes wait for `vm reboot`: {', '.join(names[:_MAX_NAMES])}{more} (--filter restart_needed=true)."
+
+
+def quorum_warning(node: str, client: Client) -> str:
+    """Warn if the cluster cannot do without this node. The text is empty if it can."""
+    try:
+        membership = client.get("/v1/membership").value
+    except CliError:
+        return f"It is unknown whether the cluster keeps its quorum without {node}: see girginosvm quorum."
+    members = membership.get("members", ())
+    member = next((member for member in members if member["name"] == node), None)
+    if member is None or len(members) < 2 or member["role"] == "observer" or member["reached"] is False:
+        return ""
+    if membership["voters_reached"] - 1 > membership["voters"] // 2:
+        return ""
+    return (
+        f"Do not switch {node} off: the cluster would lose its quorum, and nothing could be changed until it is back. "
+        "See girginosvm quorum."
+    )

@@ -1,0 +1,57 @@
+"""Tables say what is provisioned and what is measured, what a guest has now, and when a host must stay on."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+NODE = {"id": "1", "name": "h1", "state": "ready", "memory_mb": 24576, "memory_used_mb": 256}
+VM = {"name": "web", "state": "running", "vcpu": 2, "memory_mb": 160}
+
+
+def test_node_list_tells_provisioned_from_measured_memory(agent: Any, run_cli: Any) -> None:
+    agent.on("GET", "/v1/nodes?limit=500", (200, {"items": [NODE, {**NODE, "id": "2", "name": "h2"}], "next": ""}))
+    assert run_cli("node list").stdout.splitlines()[0] == "NAME  STATE  MEMORY  MEMORY PROVISIONED"  # an older agent
+    agent.on("GET", "/v1/load/nodes", (200, {"items": [{"id": "1", "memory_bytes": 5 * 2**30}]}))
+    assert run_cli("node list").stdout.splitlines() == [
+        "NAME  STATE  MEMORY  MEMORY PROVISIONED  MEMORY IN USE",
+        "h1    ready  24 GiB  256 MiB             5 GiB",
+        "h2    ready  24 GiB  256 MiB",
+    ]
+    assert json.loads(run_cli("node list -f json").stdout)[0] == NODE
+
+
+def test_vm_list_shows_the_size_that_the_guest_has(agent: Any, run_cli: Any) -> None:
+    waiting = {**VM, "restart_needed": True, "running_vcpu": None, "running_memory_mb": 128}
+    agent.on("GET", "/v1/vms?limit=500", (200, {"items": [waiting, {**VM, "name": "db"}], "next": ""}))
+    result = run_cli("vm list")
+    assert result.stdout.splitlines()[1:] == [
+        "web   running  2     128 MiB (160 MiB after reboot)",
+        "db    running  2     160 MiB",
+    ]
+    assert result.stderr == "Changes wait for `vm reboot`: web (--filter restart_needed=true).\n"
+    assert json.loads(run_cli("vm list -f json").stdout)[0] == waiting
+
+
+@pytest.mark.parametrize(
+    ("role", "voters", "reached", "warns"),
+    [
+        ("voter", 3, 3, False),
+        ("voter", 3, 2, True),
+        ("leader", 2, 2, True),
+        ("voter", 5, 4, False),
+        ("voter", 4, 3, True),
+        ("observer", 3, 2, False),
+    ],
+)
+def test_evacuation_warns_if_the_quorum_needs_the_node(
+    agent: Any, run_cli: Any, role: str, voters: int, reached: int, warns: bool
+) -> None:
+    agent.on("GET", "/v1/nodes/h1/evacuation", (200, {"node": "h1", "running": 0, "minutes_left": None, "items": []}))
+    assert "It is unknown whether the cluster keeps its quorum without h1" in run_cli("node evacuation h1").stderr
+    members = [{"name": "h1", "role": role, "reached": True}, {"name": "h2", "role": "voter", "reached": True}]
+    agent.on("GET", "/v1/membership", (200, {"members": members, "voters": voters, "voters_reached": reached}))
+    stderr = run_cli("node evacuation h1").stderr
+    assert ("Do not switch h1 off: the cluster would lose its quorum" in stderr) == warns

@@ -53,7 +53,7 @@ BENCHMARKS = {
     "snapshot": "snapshots and the console of a real VM",
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
-    "firewall": "packets through the filters beside a plain bridge; a changed rule with 1,000 VMs",
+    "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
 }
 

@@ -1,21 +1,16 @@
 """Packets between two namespaces on a bridge, with and without the filters, and the time until a changed rule is in
-force on a host with 100 and with 1,000 VMs. One core sends, filters and receives. Also how long a large security group
-delays the leases of protected VMs."""
+force on a host with 100 and with 1,000 VMs. One core sends, filters and receives."""
 
 from __future__ import annotations
 
-import asyncio
 import socket
-import threading
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
-from girginosvm.core.errors import HostError
 from girginosvm.features.firewall.commands import SetFirewall, SetPreset
-from girginosvm.features.firewall.groups import SetGroup
 from girginosvm.features.firewall.rules import FirewallRule
 from girginosvm.features.network.commands import AddNetwork
-from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
+from tests.benchmarks import security_group
 from tests.benchmarks.result_table import format_range, print_row
 from tests.support.feature_reconciler import run_round
 from tests.support.network_lab import NetworkLab
@@ -23,7 +18,6 @@ from tests.support.node_records import add_node, add_pool, create_vm
 
 RUNS = 7
 SECONDS = 0.5
-GROUP_VMS, GROUP_RULES = 5, 500
 
 
 def measure() -> None:
@@ -44,45 +38,7 @@ def measure() -> None:
                 create_vm(lab.engine, f"web{number}", node=node.id, network=networks[1]["network"], firewall="web")
             _measure_changes(lab, pairs[1][1], count)
         _compare("two firewalls, 1,000 VMs", *pairs, port=81)
-    with ExitStack() as stack:
-        _measure_large_group(NetworkLab(stack, 1, has_services=False))
-
-
-def _measure_large_group(lab) -> None:
-    """Other transactions of nftables wait for this one. After 7 s without a renewal a node ends its protection."""
-    (node,), leases, renewals_s, is_done = lab.nodes, NftFrameFilter(), [], threading.Event()
-    sources = (f"10.{n >> 8}.{n & 255}.1,172.16.{n & 255}.1" for n in range(GROUP_RULES))
-    rules = (FirewallRule(protocol="tcp", ports=str(port), source=text) for port, text in enumerate(sources, 1000))
-    lab.run(SetGroup(name="partners", rules=tuple(rules)))
-    node.call(leases.enforce, ["gvmprotected"])
-    for number in range(GROUP_VMS):
-        vm = create_vm(lab.engine, f"vm{number}", node=node.id, memory_mb=64)["vm"]
-        lab.engine.run(SetFirewall(vm=vm, groups=("partners",)))
-
-    def renew():
-        while not is_done.wait(0.2):
-            began = time.perf_counter()
-            with suppress(HostError):  # nft has not ended within its limit
-                asyncio.run(leases.begin_renewal(len(renewals_s), 5000))
-                asyncio.run(leases.renew(len(renewals_s), {"gvmprotected": 10_000}))
-            renewals_s.append(time.perf_counter() - began)
-
-    guard = threading.Thread(target=renew)
-    node.call(guard.start)  # a new thread is in the namespace of its creator
-    try:
-        time.sleep(1)
-        began = time.perf_counter()
-        node.call(run_round, node.reconcilers[0])
-        written_s = time.perf_counter() - began
-    finally:
-        is_done.set()
-        guard.join()
-    is_refused = lab.engine.rows("SELECT 1 FROM firewall_found WHERE problem <> ''")
-    print_row(
-        f"a group of {GROUP_RULES} rules is {'refused' if is_refused else 'in force'}, {GROUP_VMS} VMs",
-        f"{written_s * 1000:,.0f} ms",
-        f"slowest renewal of a lease: {max(renewals_s) * 1000:,.0f} ms",
-    )
+    security_group.measure()
 
 
 def _measure_changes(lab, guest, count) -> None:

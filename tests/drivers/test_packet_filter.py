@@ -352,7 +352,8 @@ async def test_many_large_firewalls_are_written_in_small_transactions_without_an
 
     monkeypatch.setattr(Tables, "write", record)
     filters = tuple(with_groups(f"gvm{n}", partners(500, addresses=5, first_port=n + 10)) for n in range(8))
-    await NftPacketFilter().apply(filters)
+    await NftPacketFilter().apply((*filters, with_groups("gvm9", partners(1, addresses=250))))
+    assert not [script for script in scripts if "interval" in script]  # nft reads such sets before each transaction
     assert max(script.count(" dport ") for script in scripts) <= 2000
     assert not [line for script in scripts for line in script.splitlines() if " goto " in line and "{" in line]
 

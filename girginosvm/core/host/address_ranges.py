@@ -58,6 +58,15 @@ def contains(prefixes: Iterable[str], address: str) -> bool:
     return any(first <= high and low <= last for first, last in ranges_of(prefixes, version))
 
 
+def split_into_networks(first: int, last: int) -> Iterator[Range]:
+    """Yield the fewest networks that a range consists of, each as a range."""
+    while first <= last:
+        size = 1 << (last - first + 1).bit_length() - 1
+        size = min(size, first & -first or size)
+        yield first, first + size - 1
+        first += size
+
+
 def _subtract(ranges: list[Range], holes: list[Range]) -> Iterator[Range]:
     for first, last in ranges:
         start = first
@@ -72,8 +81,5 @@ def _subtract(ranges: list[Range], holes: list[Range]) -> Iterator[Range]:
 
 def _networks(first: int, last: int, version: int) -> Iterator[str]:
     family, bits = _FAMILY_AND_BITS[version]
-    while first <= last:
-        aligned_bits = (first & -first).bit_length() - 1 if first else bits
-        host_bits = min(aligned_bits, (last - first + 1).bit_length() - 1)
-        yield f"{inet_ntop(family, first.to_bytes(bits // 8, 'big'))}/{bits - host_bits}"
-        first += 1 << host_bits
+    for low, high in split_into_networks(first, last):
+        yield f"{inet_ntop(family, low.to_bytes(bits // 8, 'big'))}/{bits - (high - low).bit_length()}"

@@ -2,6 +2,9 @@
 
 A match has no anonymous set: the kernel's time for a transaction grows with the square of their number, and every other
 transaction, such as the renewal of a lease, waits meanwhile. A short list is written as one range and the gaps in it.
+
+A long list of addresses is a named set, but no set of intervals: nft reads all of those before it renews a lease. The
+set has the first and the last address of each network, and is asked once for each prefix length.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.address_ranges import Range, merge, ranges_of
+from girginosvm.core.host.address_ranges import Range, merge, ranges_of, split_into_networks
 from girginosvm.core.host.network_types import PacketRule
 
 _ICMP: Final = ("icmp", "ipv6-icmp")
@@ -27,9 +30,10 @@ class ValueList(NamedTuple):
 
     def text(self, first: int, last: int) -> str:
         """Return a range as nft reads it."""
-        return self._value(first) if first == last else f"{self._value(first)}-{self._value(last)}"
+        return self.value(first) if first == last else f"{self.value(first)}-{self.value(last)}"
 
-    def _value(self, number: int) -> str:
+    def value(self, number: int) -> str:
+        """Return an address or port as nft reads it."""
         if self.kind == "ipv4_addr":
             return f"{number >> 24}.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
         return number.to_bytes(16, "big").hex(":", 2) if self.kind == "ipv6_addr" else str(number)
@@ -44,15 +48,27 @@ def address_lists(remote: tuple[str, ...] | None) -> list[ValueList]:
     return [values for values in (ValueList("ipv4_addr", ipv4), ValueList("ipv6_addr", ipv6)) if values.ranges]
 
 
-def port_list(rule: PacketRule) -> ValueList:
-    """Return the destination ports of a rule."""
-    return ValueList("inet_service", tuple(merge(rule.ports)))
+class AddressSet(NamedTuple):
+    """A named set. ``host_masks`` has the host bits of each prefix length in it."""
+
+    name: str
+    host_masks: tuple[int, ...]
 
 
-def matches_of(rule: PacketRule, addresses: list[ValueList], sets: Mapping[ValueList, str]) -> list[str]:
+def address_set(name: str, values: ValueList) -> tuple[AddressSet, str]:
+    """Return the set for a list of addresses, and its definition."""
+    networks = [network for each in values.ranges for network in split_into_networks(*each)]
+    elements = ", ".join(f"{values.value(first)} . {values.value(last)}" for first, last in networks)
+    definition = (
+        f"  set {name} {{ type {values.kind} . {values.kind}; flags constant; elements = {{ {elements} }}; }}\n"
+    )
+    return AddressSet(name, tuple(sorted({last - first for first, last in networks}))), definition
+
+
+def matches_of(rule: PacketRule, addresses: list[ValueList], sets: Mapping[ValueList, AddressSet]) -> list[str]:
     """Return matches of which one applies to each packet of the rule. ``sets`` has the lists that are named sets."""
     if rule.ports:
-        services = _list_matches(f"{rule.protocol} dport", port_list(rule), sets)
+        services = _list_matches(f"{rule.protocol} dport", ValueList("inet_service", tuple(merge(rule.ports))), {})
     elif rule.protocol == "any":
         services = [""]
     else:
@@ -68,9 +84,13 @@ def matches_of(rule: PacketRule, addresses: list[ValueList], sets: Mapping[Value
     ]
 
 
-def _list_matches(field: str, values: ValueList, sets: Mapping[ValueList, str]) -> list[str]:
-    if name := sets.get(values):
-        return [f"{field} @{name}"]
+def _list_matches(field: str, values: ValueList, sets: Mapping[ValueList, AddressSet]) -> list[str]:
+    if found := sets.get(values):
+        all_bits = (1 << (32 if values.kind == "ipv4_addr" else 128)) - 1
+        return [
+            f"{field} & {values.value(all_bits ^ mask)} . {field} | {values.value(mask)} @{found.name}"
+            for mask in found.host_masks
+        ]
     matches = []
     for start in range(0, len(values.ranges), RANGES_PER_MATCH):
         part = values.ranges[start : start + RANGES_PER_MATCH]

@@ -18,7 +18,14 @@ from typing import Any, Final, NamedTuple
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import Direction, FirewallSpec, PacketRule
 from girginosvm.hypervisor.net.nftables import chain
-from girginosvm.hypervisor.net.rule_matches import RANGES_PER_MATCH, ValueList, address_lists, matches_of, port_list
+from girginosvm.hypervisor.net.rule_matches import (
+    RANGES_PER_MATCH,
+    AddressSet,
+    ValueList,
+    address_lists,
+    address_set,
+    matches_of,
+)
 
 Section = tuple[PacketRule, ...]
 COUNTER_SET: Final = "decided"
@@ -50,6 +57,7 @@ class SharedObject(NamedTuple):
     number: int
     names: tuple[str, ...]
     lists: tuple[ValueList, ...] = ()
+    address_set: AddressSet | None = None
 
 
 class Step(NamedTuple):
@@ -150,18 +158,18 @@ class SharedRules:
 
     def _missing(self, firewalls: Iterable[FirewallSpec]) -> Iterator[tuple[SharedObject, str]]:
         """Yield each missing object with its definition; a set before the chains that use it."""
-        sets = {key: item.names[0] for key, item in self._objects.items() if isinstance(key, ValueList)}
+        sets = {key: item.address_set for key, item in self._objects.items() if item.address_set}
         numbers, lists_of = self._free_numbers(), cache(address_lists)
         for section in _shared_sections(firewalls):
             if section in self._objects:
                 continue
             addresses = [lists_of(rule.remote) for rule in section]
-            long_lists = _long_lists(section, addresses)
+            long_lists = _long_lists(addresses)
             for values in long_lists:
                 if values not in sets:
                     number = next(numbers)
-                    sets[values] = f"list{number}"
-                    yield SharedObject(values, number, (sets[values],)), _set_definition(sets[values], values)
+                    sets[values], definition = address_set(f"list{number}", values)
+                    yield SharedObject(values, number, (sets[values].name,), address_set=sets[values]), definition
             number = next(numbers)
             chains = _chains(section, number, addresses, {values: sets[values] for values in long_lists})
             definition = "".join(chain(name, lines) for name, lines in chains.items())
@@ -183,10 +191,8 @@ def _shared_sections(firewalls: Iterable[FirewallSpec]) -> list[Section]:
     return list(dict.fromkeys(part for firewall in distinct for _, part in sections_of(firewall) if is_shared(part)))
 
 
-def _long_lists(section: Section, addresses: list[list[ValueList]]) -> tuple[ValueList, ...]:
-    uses = Counter(
-        values for rule, lists in zip(section, addresses, strict=True) for values in (*lists, port_list(rule))
-    )
+def _long_lists(addresses: list[list[ValueList]]) -> tuple[ValueList, ...]:
+    uses = Counter(values for lists in addresses for values in lists)
     return tuple(
         values
         for values, count in uses.items()
@@ -194,13 +200,8 @@ def _long_lists(section: Section, addresses: list[list[ValueList]]) -> tuple[Val
     )
 
 
-def _set_definition(name: str, values: ValueList) -> str:
-    elements = ", ".join(values.text(*each) for each in values.ranges)
-    return f"  set {name} {{ type {values.kind}; flags interval; elements = {{ {elements} }}; }}\n"
-
-
 def _chains(
-    section: Section, number: int, addresses: list[list[ValueList]], sets: dict[ValueList, str]
+    section: Section, number: int, addresses: list[list[ValueList]], sets: dict[ValueList, AddressSet]
 ) -> dict[str, list[str]]:
     chains: dict[str, list[str]] = {}
     for index, rule in enumerate(section):

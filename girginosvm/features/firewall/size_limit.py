@@ -23,7 +23,10 @@ _MIN_ENTRIES_OF_NAME: Final = 100
 _MEMBER_ADDRESSES: Final = """
 SELECT ifnull(sum((address <> '') + EXISTS (SELECT 1 FROM lease6 WHERE lease6.mac = vm_nic.mac)), 0)
 FROM security_group_use u JOIN vm_nic ON vm_nic.vm = u.vm WHERE u.name = ? AND is_member"""
-_FIREWALLS: Final = "SELECT firewall.*, vm.name FROM firewall JOIN vm ON vm.id = firewall.vm"
+_FIREWALLS: Final = "SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm ORDER BY name, id"
+_FIREWALLS_WITH_GROUP: Final = """
+SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm
+WHERE id IN (SELECT vm FROM security_group_use WHERE name = ?) ORDER BY name, id"""
 
 
 class _NamedFirewall(StoredFirewall, frozen=True, kw_only=True):
@@ -48,7 +51,8 @@ class _Sizes:
             lists[rule.source or rule.destination] = rule
         for rule in lists.values():
             size += sum(
-                self._of_name(text) if text.startswith((GROUP_PREFIX, OWN_NETWORK)) else 1 for text in set(rule.remote)
+                self._of_name(text) if text.startswith((GROUP_PREFIX, OWN_NETWORK)) else 1
+                for text in dict.fromkeys(rule.remote)
             )
         return size
 
@@ -87,8 +91,7 @@ def require_room_in_group(tx: Tx, name: str, rules: tuple[FirewallRule, ...]) ->
             limit=MAX_ENTRIES,
         )
         raise invalid("/rules", reason)
-    sql = f"{_FIREWALLS} WHERE vm.id IN (SELECT vm FROM security_group_use WHERE name = ?) ORDER BY vm.name, vm.id"
-    for firewall in tx.load(_NamedFirewall, sql, (name,)):
+    for firewall in tx.load(_NamedFirewall, _FIREWALLS_WITH_GROUP, (name,)):
         for policy in (firewall.policy, firewall.previous):
             if name in policy.groups:
                 total = sizes.of_policy(policy) + growth * policy.groups.count(name)
@@ -100,7 +103,7 @@ def oversized_firewalls(db: Database) -> tuple[tuple[str, int], ...]:
     """Return name and size of each VM whose firewall is over the limit."""
     sizes = _Sizes(db)
     size_of = cache(sizes.of_policy)
-    firewalls = db.load(_NamedFirewall, f"{_FIREWALLS} ORDER BY vm.name, vm.id")
+    firewalls = db.load(_NamedFirewall, _FIREWALLS)
     return tuple((firewall.name, size) for firewall in firewalls if (size := size_of(firewall.policy)) > MAX_ENTRIES)
 
 

@@ -24,9 +24,6 @@ _MEMBER_ADDRESSES: Final = """
 SELECT ifnull(sum((address <> '') + EXISTS (SELECT 1 FROM lease6 WHERE lease6.mac = vm_nic.mac)), 0)
 FROM security_group_use u JOIN vm_nic ON vm_nic.vm = u.vm WHERE u.name = ? AND is_member"""
 _FIREWALLS: Final = "SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm ORDER BY name, id"
-_FIREWALLS_WITH_GROUP: Final = """
-SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm
-WHERE id IN (SELECT vm FROM security_group_use WHERE name = ?) ORDER BY name, id"""
 
 
 class _NamedFirewall(StoredFirewall, frozen=True, kw_only=True):
@@ -91,7 +88,13 @@ def require_room_in_group(tx: Tx, name: str, rules: tuple[FirewallRule, ...]) ->
             limit=MAX_ENTRIES,
         )
         raise invalid("/rules", reason)
-    for firewall in tx.load(_NamedFirewall, _FIREWALLS_WITH_GROUP, (name,)):
+    firewalls = tx.load(
+        _NamedFirewall,
+        "SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm "
+        "WHERE id IN (SELECT vm FROM security_group_use WHERE name = ?) ORDER BY name, id",
+        (name,),
+    )
+    for firewall in firewalls:
         for policy in (firewall.policy, firewall.previous):
             if name in policy.groups:
                 total = sizes.of_policy(policy) + growth * policy.groups.count(name)

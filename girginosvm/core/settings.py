@@ -111,6 +111,8 @@ _BOOLEANS: Final = {
 }
 _HOST_NAME: Final = re.compile(r"([A-Za-z0-9-]+\.)*[A-Za-z0-9-]*[A-Za-z][A-Za-z0-9-]*")
 _CARD_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{0,15}")
+# An empty variable is mostly an accident. For these it must not replace the file's value by "all" or "any".
+_NOT_RESET_BY_VARIABLE: Final = ("bind", "libvirt_uri")
 _SIZE_SUFFIXES: Final = ("_mb", "_mib", "_bytes")
 _DURATIONS: Final = ("stale_after", "ha_flap_cooldown", "shutdown_timeout")  # in seconds
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
@@ -201,7 +203,7 @@ def _read_environment(environment: Mapping[str, str]) -> list[tuple[str, str, An
         value = value.strip()
         if not name.endswith("TOKEN"):  # environment files of containers keep the quotes
             value = re.sub(r"""^(["'])(.*)\1$""", r"\2", value)
-        if value or _TYPES.get(name.lower()) is str:
+        if value or (_TYPES.get(name.lower()) is str and name.lower() not in _NOT_RESET_BY_VARIABLE):
             settings.append((variable, name.lower(), value))
     return settings
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import functools
 import hashlib
 import re
 from collections.abc import Callable
@@ -66,6 +67,7 @@ def fetch_page(
             ),
         )
 
+    @functools.cache
     def has_numbers(column: str) -> bool:
         query = f"SELECT 1 FROM ({sql}) WHERE typeof({column}) IN ('integer', 'real') LIMIT 1"
         return bool(reader.all(query, sql_params))

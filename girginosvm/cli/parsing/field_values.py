@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
 from girginosvm.cli.commands import CommandField
 from girginosvm.cli.parsing import secret_input
 from girginosvm.core.parsing.text import NotText, parse_choice
-from girginosvm.core.parsing.units import GIB, MIB, parse_rate_mib_s, parse_size, parse_whole_number
+from girginosvm.core.parsing.units import GIB, MIB, parse_duration_s, parse_rate_mib_s, parse_size, parse_whole_number
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
 _MAX_GZIP_BYTES: Final = MIB
@@ -86,14 +87,12 @@ def _read_document(name: str) -> str:
 
 
 def parse_seconds(text: str) -> float:
-    """Parse a duration: ``30``, ``30s``, ``5m`` or ``1h``."""
-    number, factor = text.strip().lower(), 1
-    if number and number[-1] in "smh":
-        number, factor = number[:-1], {"s": 1, "m": 60, "h": 3600}[number[-1]]
+    """Parse a duration such as ``30``, ``5m`` or ``1h30m``. A single number keeps its fraction: ``0.25``."""
+    single = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}) ?([smh]?)", text.strip().lower())
     try:
-        seconds = float(number) * factor
+        seconds = float(single[1]) * parse_duration_s(f"1{single[2]}") if single else parse_duration_s(text)
     except ValueError:
-        seconds = -1.0
-    if not 0 <= seconds < 1e9:  # also false for NaN
-        raise argparse.ArgumentTypeError(f"{text!r} is not a duration (examples: 30, 5m, 1h)")
+        seconds = -1
+    if not 0 <= seconds < 1e9:
+        raise argparse.ArgumentTypeError(f"{text[:64]!r} is not a duration (examples: 30, 5m, 1h)")
     return seconds

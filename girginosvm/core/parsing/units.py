@@ -14,22 +14,12 @@ GIB: Final = 1024**3
 TIB: Final = 1024**4
 
 _NAMES: Final = {KIB: "KiB", MIB: "MiB", GIB: "GiB", TIB: "TiB"}
-_FACTORS: Final = {
-    "": 0,
-    "b": 1,
-    "k": KIB,
-    "kb": KIB,
-    "kib": KIB,
-    "m": MIB,
-    "mb": MIB,
-    "mib": MIB,
-    "g": GIB,
-    "gb": GIB,
-    "gib": GIB,
-    "t": TIB,
-    "tb": TIB,
-    "tib": TIB,
+_FACTORS: Final = {"": 0, "b": 1} | {
+    letter + ending: factor
+    for letter, factor in (("k", KIB), ("m", MIB), ("g", GIB), ("t", TIB))
+    for ending in ("", "b", "i", "ib")
 }
+_MAX_CHARACTERS: Final = 64
 _SIZE: Final = re.compile(r"([0-9]+)(?:[.,]([0-9]+))?\s*([a-z]*)")
 # Ambiguous: 8,192 and 8.192 mean eight thousand in some countries and eight in others.
 _GROUPED: Final = re.compile(r"[0-9]{1,3}([., '_][0-9]{3})+\s*[a-z]*")
@@ -39,8 +29,14 @@ _SECONDS: Final = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 _DURATION_PART: Final = r"([0-9]{1,9}(?:[.,][0-9]{1,2})?) *(sec|min|[smhd]) *"
 
 
+def _check_length(text: str) -> None:
+    if len(text) > _MAX_CHARACTERS:
+        raise ValueError(f"{text[:20]!r}... is too long for a number")
+
+
 def parse_duration_s(text: str) -> int:
     """Return the seconds of ``20s``, ``1.5h`` or ``1h30m``. A number alone means seconds. Raises ValueError."""
+    _check_length(text)
     folded = fold_case(text)
     folded += "s" if folded.isdecimal() else ""
     if not re.fullmatch(f"(?:{_DURATION_PART})+", folded):
@@ -56,6 +52,7 @@ def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:
     suffix, if it is not ``unit``. Raises ValueError for anything else, and for sizes that are not a multiple of the
     unit.
     """
+    _check_length(text)
     folded = fold_case(text)
     if _GROUPED.fullmatch(folded):
         raise ValueError(f"{text!r} is ambiguous; write the number without separators, such as 8192 or 8GiB")
@@ -73,6 +70,7 @@ def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:
 
 def parse_rate_mib_s(text: str) -> int:
     """Return the MiB per second of ``100``, ``100M``, ``100MiB/s`` or ``1G``. Raises ValueError, also for bits."""
+    _check_length(text)
     with contextlib.suppress(ValueError):
         return parse_whole_number(text)
     if _BITS.search(text.strip()):
@@ -86,6 +84,7 @@ def parse_rate_mib_s(text: str) -> int:
 
 def parse_whole_number(text: str) -> int:
     """Return ``text`` as a whole number. Raises ValueError."""
+    _check_length(text)
     stripped = text.strip()
     if not re.fullmatch(r"[+-]?[0-9]+(_[0-9]+)*", stripped):
         if _GROUPED.fullmatch(stripped):

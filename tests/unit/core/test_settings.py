@@ -1,5 +1,7 @@
 """Settings: accepted values, and error messages."""
 
+import json
+import re
 from pathlib import Path
 
 import pytest
@@ -148,3 +150,29 @@ def test_unreadable_settings_file_is_named(tmp_path: Path) -> None:
         load(str(tmp_path), {})
     file.write_bytes('node_name = "şişli"'.encode("utf-16"))
     assert load(str(tmp_path), {}).node_name == "şişli"
+
+
+@pytest.mark.parametrize(("name", "value"), [("bind", "127.0.0.1"), ("libvirt_uri", "test:///default")])
+def test_empty_variable_does_not_widen_the_setting_of_the_file(name: str, value: str, tmp_path: Path) -> None:
+    assert getattr(load_settings(tmp_path, f'{name} = "{value}"', **{name.upper(): ""}).settings, name) == value
+
+
+def other_value(name: str) -> str | int | bool:
+    """Return a valid value of a setting that is not its default."""
+    default = getattr(Settings(), name)
+    if isinstance(default, int):
+        return not default if isinstance(default, bool) else default + 1
+    texts = {"vds_disk_io": "native", "net_rx_queue_size": "256", "log_level": "debug"}
+    return "192.0.2.1" if name in ("address", "bind") else texts.get(name, "eth1")
+
+
+def test_every_documented_setting_is_read_from_the_file_and_from_its_variable(tmp_path: Path) -> None:
+    page = (Path(__file__).parents[3] / "docs/configuration.md").read_text()
+    documented = dict(re.findall(r"^\| `([a-z_]+)` \| (?:`(.*?)`)?", page, re.MULTILINE))
+    assert set(documented) == set(Settings.__struct_fields__) - {"root"}
+    for name, default in documented.items():
+        value = other_value(name)
+        from_file = load_settings(tmp_path, f"{name} = {json.dumps(value)}")
+        from_variable = load_settings(tmp_path, **{name.upper(): str(value)})
+        assert (getattr(from_file.settings, name), getattr(from_variable.settings, name)) == (value, value)
+        assert load_settings(tmp_path, **{name.upper(): default}).settings == Settings(root=str(tmp_path))

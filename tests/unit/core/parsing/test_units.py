@@ -1,8 +1,24 @@
 """Parsing and formatting of sizes and numbers."""
 
-import pytest
+import argparse
+import re
+from collections.abc import Callable
+from functools import partial
 
-from girginosvm.core.parsing.units import GIB, MIB, format_size, parse_duration_s, parse_size, parse_whole_number
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from girginosvm.cli.parsing.field_values import parse_seconds
+from girginosvm.core.parsing.units import (
+    GIB,
+    MIB,
+    format_size,
+    parse_duration_s,
+    parse_rate_mib_s,
+    parse_size,
+    parse_whole_number,
+)
 
 
 @pytest.mark.parametrize(
@@ -57,3 +73,40 @@ def test_durations_are_read_as_people_write_them(text: str, seconds: int) -> Non
 def test_unclear_duration_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="not a duration"):
         parse_duration_s(text)
+
+
+@pytest.mark.parametrize(("text", "mib"), [("2Gi", 2048), ("512Mi", 512), ("1Ti", 2**20), ("1024Ki", 1)])
+def test_parse_size_accepts_the_suffixes_of_kubernetes(text: str, mib: int) -> None:
+    assert parse_size(text, MIB) == mib
+
+
+@pytest.mark.parametrize(("text", "seconds"), [("1h30m", 5400), ("5min", 300), ("1d", 86_400), ("0.25", 0.25)])
+def test_timeout_is_written_like_other_durations(text: str, seconds: float) -> None:
+    assert parse_seconds(text) == seconds
+
+
+PARTS = ("0", "1", "999", ".", ",", " ", "_", "-", "e", "g", "Mi", "b", "/s", "h", "min", "s", "İ", "٣", "²", "\0")
+
+
+@pytest.mark.parametrize(
+    "parse", [partial(parse_size, unit=MIB), parse_rate_mib_s, parse_duration_s, parse_whole_number, parse_seconds]
+)
+@given(text=st.lists(st.sampled_from(PARTS), max_size=6).map("".join) | st.text(max_size=20))
+@example(text="9" * 5000)
+@example(text="1." + "0" * 5000 + "G")
+@example(text="1" + " " * 20_000 + "x")
+@example(text="1s" * 20_000)
+def test_any_text_gives_a_number_or_a_short_reason(parse: Callable[[str], float], text: str) -> None:
+    try:
+        number = parse(text)
+    except (ValueError, argparse.ArgumentTypeError) as error:
+        reason = str(error)
+    else:
+        assert 0 <= number < 10**80 or text.strip().startswith("-")
+        return
+    assert re.fullmatch(r"""['"].{0,400} is (not a|ambiguous|in bits|too long).*""", reason)
+
+
+@given(number=st.integers(0, 10**9), suffix=st.sampled_from(["G", "g", " GB", "Gi", " GiB"]))
+def test_size_is_exact(number: int, suffix: str) -> None:
+    assert parse_size(f"{number}.5{suffix}", MIB) == number * 1024 + 512

@@ -16,6 +16,7 @@ from typing import Final
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
+from girginosvm.cli.display.terminal_filter import TerminalFilter
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, error_from_response, usage_error
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.consoles import Channel
@@ -117,9 +118,11 @@ class _Session:
         return channel
 
     async def _show(self, channel: Channel) -> None:
+        # With `| tee`, the output reaches the terminal through a pipe. Only a script gets it unchanged.
+        terminal_filter = TerminalFilter() if sys.stdout.isatty() or sys.stdin.isatty() else None
         while data := await channel.receive():
             self._output_at_s = time.monotonic()
-            sys.stdout.buffer.write(data)
+            sys.stdout.buffer.write(terminal_filter.feed(data) if terminal_filter else data)
             sys.stdout.buffer.flush()
 
     async def _type(self, channel: Channel) -> None:

@@ -154,22 +154,26 @@ class HashingLimiter:
     def __init__(self, *, max_concurrent: int = 2, max_waiting: int = 32) -> None:
         self._slots = asyncio.Semaphore(max_concurrent)
         self._max_waiting = max_waiting
-        self._waiting = 0
+        self._waiting: list[str] = []  # their sources
 
-    async def run(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Run ``work(*arguments)`` in a thread. Raises Unavailable ``sign-in-busy`` if too many are waiting."""
-        if self._waiting >= self._max_waiting:
+    async def run(self, work: Callable[..., T], *arguments: Any, source: str = "") -> T:
+        """Run ``work(*arguments)`` in a thread. Raises Unavailable ``sign-in-busy`` if too many are waiting.
+
+        One ``source``, such as a client's address, gets only half of the places.
+        """
+        has_its_share = source and self._waiting.count(source) >= self._max_waiting / 2
+        if has_its_share or len(self._waiting) >= self._max_waiting:
             raise Unavailable(
                 "sign-in-busy",
-                phrase("too many sign-ins at once: {max_waiting} are waiting", max_waiting=self._max_waiting),
+                phrase("too many sign-ins at once: {max_waiting} are waiting", max_waiting=len(self._waiting)),
                 retry_after_s=2,
             )
-        self._waiting += 1
+        self._waiting.append(source)
         try:
             async with self._slots:
                 return await asyncio.to_thread(work, *arguments)
         finally:
-            self._waiting -= 1
+            self._waiting.remove(source)
 
 
 def hash_password(password: str) -> str:

@@ -138,8 +138,8 @@ class Backend(Protocol):
         """
         ...
 
-    def redeem_ticket(self, ticket: str) -> RedeemedTicket:
-        """Use the ticket for a console. Raises Unauthenticated ``ticket-invalid``."""
+    async def redeem_ticket(self, ticket: str) -> RedeemedTicket:
+        """Use the ticket for a console, if its user still has the permission. Raises Unauthenticated."""
         ...
 
     async def open_console(self, vm: str, kind: ConsoleKind, *, forwarded: bool) -> Channel:

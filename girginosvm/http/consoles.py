@@ -37,7 +37,7 @@ class ConsoleServer:
         """Browsers let pages of any site open a WebSocket, and name the site in ``Origin``."""
         if request.headers.get("Origin") not in (None, f"{request.scheme}://{request.host}"):
             raise Forbidden("cross-origin", phrase("a page of another site may not open a console"))
-        caller, vm, kind = backend.redeem_ticket(ticket.ticket)
+        caller, vm, kind = await backend.redeem_ticket(ticket.ticket)
         assert caller.actor is not None
         mark_authenticated(request, caller.actor.id)
         with self._limit.acquire(caller.actor):

@@ -134,7 +134,7 @@ class AccessRecheck:
         self._interval_s = interval_s
         self._permission = permission
         self._count_access_changes = count_access_changes
-        self._seen_changes = count_access_changes()
+        self._seen_changes: int | None = None  # the caller may have lost the access since it was authenticated
         self._checked_at = time.monotonic()
 
     @property

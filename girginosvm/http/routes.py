@@ -108,6 +108,7 @@ class Routes:
         if kind.action.method == "GET":
             decoded = decode.decode_request(kind, request.match_info, decode.parse_query(request.query), from_text=True)
         else:
+            decode.reject_query(request.query)
             decoded = decode.decode_body(
                 kind, request.match_info, await self._read_agent_request_body(kind, request, caller)
             )
@@ -271,8 +272,16 @@ def _actor(caller: Caller) -> Actor:
     return caller.actor
 
 
+def _single_header(request: web.Request, name: str, default: str = "") -> str:
+    """Return the value of a header. Raises Invalid ``header-invalid`` if it is given with several different ones."""
+    first, *others = request.headers.getall(name, [default])
+    if any(other != first for other in others):
+        raise invalid_header(name, phrase("occurs twice"))
+    return first
+
+
 def _min_index(request: web.Request) -> int:
-    text = request.headers.get("X-Min-Index", "0")
+    text = _single_header(request, "X-Min-Index", "0")
     if not re.fullmatch(r"[0-9]{1,18}", text):
         raise invalid_header("X-Min-Index", phrase("must be a log index"))
     return int(text)
@@ -284,7 +293,7 @@ def change_reason(request: web.Request) -> str:
     Non-ASCII characters are sent as UTF-8, or percent-encoded by clients that can only send ASCII (browsers). Text that
     is ASCII after decoding is not decoded.
     """
-    text = request.headers.get("X-Why", "")
+    text = _single_header(request, "X-Why")
     with contextlib.suppress(UnicodeDecodeError):
         decoded = unquote(text, errors="strict")
         text = text if decoded.isascii() else decoded
@@ -304,9 +313,9 @@ def ascii_header(request: web.Request, name: str) -> str:
 
     Raises Invalid ``header-invalid`` if it is not printable ASCII.
     """
-    text = request.headers.get(name)
-    if text is None:
+    if name not in request.headers:
         return ""
+    text = _single_header(request, name)
     if not _PRINTABLE.fullmatch(text):
         raise invalid_header(name, phrase("must have 1 to 200 printable ASCII characters"))
     return text

@@ -50,6 +50,8 @@ REASONS = {
     "open_serial_output": READS_DATABASE,
     "task": IN_PROCESS,
     "self._consoles.create_ticket": READS_DATABASE,
+    "self._consoles.redeem": READS_DATABASE,
+    "authenticate": READS_DATABASE,
     "self._consoles.open": "daemon/api/consoles.py: its steps are listed here themselves",
     "self._context.peers.open_console": "connects to another node, and changes nothing",
     "self._readers.read": READS_DATABASE,

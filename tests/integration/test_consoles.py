@@ -2,6 +2,9 @@
 
 import asyncio
 import contextlib
+import http.client
+import json
+import os
 import ssl
 import subprocess
 import sys
@@ -102,7 +105,6 @@ def test_vm_with_added_devices_migrates(nodes):
     assert (shown["node"], len(shown["disks"]), len(shown["nics"]), shown["restart_needed"]) == ("first", 2, 2, False)
 
 
-@pytest.mark.xfail(reason="the caller is not checked again when the ticket is used", raises=pytest.fail.Exception)
 async def test_ticket_of_a_revoked_token_opens_no_console(nodes):
     node = nodes[1]
     token = node.call("POST", "/v1/tokens", {"name": "revoked", "role": "operator"})["token"]
@@ -120,3 +122,32 @@ async def test_ticket_of_a_revoked_token_opens_no_console(nodes):
 
     with pytest.raises((ConnectionError, Problem)):
         await read_output()
+
+
+def test_one_user_cannot_hold_all_tickets(nodes):
+    node = nodes[1]
+    token = node.call("POST", "/v1/tokens", {"name": "greedy", "role": "operator"})["token"]
+    tls = ssl.create_default_context(cafile=node.root / "var/lib/girginosvm/pki/ca.crt")
+    with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", node.port, context=tls)) as client:
+
+        def ask():
+            client.request("POST", "/v1/vms/web/console", headers={"Authorization": f"Bearer {token}"})
+            return json.load(client.getresponse())
+
+        assert any(ask().get("code") == "too-many-listeners" for _ in range(500))
+    assert consoles.create_ticket(node, "web")
+
+
+def test_terminal_gets_no_request_for_its_clipboard(nodes):
+    primary, terminal = os.openpty()
+    command = ["timeout", "90", sys.executable, "-m", "girginosvm", "vm", "console", "web", "--root", nodes[0].root]
+    with subprocess.Popen(command, cwd=REPO, stdin=subprocess.PIPE, stdout=terminal) as console:
+        os.close(terminal)
+        console.stdin.write(b"a\x1b]52;c;ZWNobw==\x07b-end")  # the guest repeats it
+        console.stdin.flush()
+        output = b""
+        while not output.endswith(b"-end"):
+            output += os.read(primary, 4096)
+        console.stdin.write(b"\x1d")
+    os.close(primary)
+    assert output.endswith(b"ab-end")

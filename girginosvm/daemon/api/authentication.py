@@ -186,7 +186,7 @@ class AuthService:
             no_quorum = problem
             self._read_only_sessions.record_attempt(caller.address)
         account: Account | None = await self._query_database(lambda reader: find_account(reader, email))
-        password_matches = await self._password_verifier.verify(account, request.password)
+        password_matches = await self._password_verifier.verify(account, request.password, caller.address)
         if account is None or not password_matches or account.disabled:
             # Do not log the e-mail address of an unknown account: the user may have typed the password there.
             self._log.warning("sign-in.failed", account=account.email if account else "", address=caller.address)
@@ -300,7 +300,7 @@ class AuthService:
         await self._propose(
             sessions.RecordSignInAttempt(email=user.name, address=user.address), _node_actor(user.address)
         )
-        password_matches = await self._password_verifier.verify(account, request.current)
+        password_matches = await self._password_verifier.verify(account, request.current, user.address)
         if account is None or not password_matches:
             raise Forbidden("password-wrong", phrase("the current password is wrong"))
         if request.new == request.current:

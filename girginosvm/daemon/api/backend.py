@@ -219,9 +219,9 @@ class ApiBackend:
         """See ``Backend.open_output``."""
         return await open_serial_output(self._context, request, actor, forwarded=forwarded)
 
-    def redeem_ticket(self, ticket: str) -> RedeemedTicket:
+    async def redeem_ticket(self, ticket: str) -> RedeemedTicket:
         """See ``Backend.redeem_ticket``."""
-        return self._consoles.redeem(ticket)
+        return await self._consoles.redeem(ticket, self.authenticate)
 
     async def open_console(self, vm: str, kind: ConsoleKind, *, forwarded: bool) -> Channel:
         """See ``Backend.open_console``."""

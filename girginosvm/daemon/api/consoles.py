@@ -8,8 +8,9 @@ import re
 import secrets
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
 
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, authorize
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
@@ -24,6 +25,7 @@ from girginosvm.state.reader import Reader
 
 TICKET_VALID_S: Final = 5
 _MAX_TICKETS: Final = 1000
+_MAX_TICKETS_PER_USER: Final = 50
 _HISTORY_BYTES: Final = 2048  # so that the user sees the prompt
 _TERMINAL_QUERY: Final = re.compile(rb"\x1b(\[[?>=]?[\d;]*(\$p|[cnt])|[P\]][^\x07\x1b]*(\x07|\x1b\\))")
 
@@ -41,7 +43,8 @@ class Consoles:
         self._execute = execute
         self._tickets: dict[str, _Ticket] = {}
         self._serial_ports: dict[str, SharedSerial] = {}
-        self._opening = asyncio.Lock()
+        # One lock for each VM, so that a QEMU that hangs delays only its own console.
+        self._opening: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._reports: set[asyncio.Task[None]] = set()
 
     async def create_ticket(self, request: CreateConsoleTicket, caller: Caller) -> ConsoleTicket:
@@ -49,7 +52,8 @@ class Consoles:
         await self._context.read(lambda reader: _require_guest(reader, request.vm))
         now_ms = self._context.clock.monotonic_ms()
         self._tickets = {text: ticket for text, ticket in self._tickets.items() if ticket.expires_at_ms > now_ms}
-        if len(self._tickets) >= _MAX_TICKETS:
+        own_count = sum(_user_of(ticket.grant.caller) == _user_of(caller) for ticket in self._tickets.values())
+        if len(self._tickets) >= _MAX_TICKETS or own_count >= _MAX_TICKETS_PER_USER:
             raise Unavailable(
                 "too-many-listeners", phrase("too many consoles are being opened"), retry_after_s=TICKET_VALID_S
             )
@@ -57,8 +61,8 @@ class Consoles:
         self._tickets[text] = _Ticket(RedeemedTicket(caller, request.vm, request.kind), now_ms + TICKET_VALID_S * 1000)
         return ConsoleTicket(f"/v1/consoles/{text}", TICKET_VALID_S)
 
-    def redeem(self, text: str) -> RedeemedTicket:
-        """See ``Backend.redeem_ticket``."""
+    async def redeem(self, text: str, authenticate: Callable[[str, str], Awaitable[Caller]]) -> RedeemedTicket:
+        """See ``Backend.redeem_ticket``. ``authenticate`` finds the caller for a token and an address."""
         ticket = self._tickets.pop(text, None)
         if ticket is None or ticket.expires_at_ms <= self._context.clock.monotonic_ms():
             detail = phrase(
@@ -66,6 +70,10 @@ class Consoles:
                 ticket_valid_s=TICKET_VALID_S,
             )
             raise Unauthenticated("ticket-invalid", detail, hint=phrase("open the console again"))
+        if token := ticket.grant.caller.token:
+            actor = (await authenticate(token, ticket.grant.caller.address)).actor
+            assert actor is not None
+            authorize(actor, CreateConsoleTicket.action.permission)
         # The console does not wait for a quorum.
         report = asyncio.create_task(self._record(ticket.grant))
         self._reports.add(report)
@@ -82,10 +90,11 @@ class Consoles:
         if kind == "vnc":
             return await self._context.host.consoles.open(vm, kind)
         history = await asyncio.to_thread(self._read_history, vm)
-        async with self._opening:
+        async with self._opening.setdefault(vm, asyncio.Lock()):
             self._serial_ports = {other: port for other, port in self._serial_ports.items() if port.is_open}
             if vm not in self._serial_ports:
-                self._serial_ports[vm] = SharedSerial(await self._context.host.consoles.open(vm, kind))
+                port = await self._context.host.consoles.open(vm, kind)
+                self._serial_ports[vm] = SharedSerial(port)
             return self._serial_ports[vm].join(history)
 
     def _read_history(self, vm: str) -> bytes:
@@ -101,6 +110,10 @@ class Consoles:
             await self._execute(record, actor.through_node())
         except Problem as problem:
             context.log.warning("console.not-recorded", vm=grant.vm, detail=problem.detail)
+
+
+def _user_of(caller: Caller) -> str:
+    return caller.actor.id if caller.actor else ""
 
 
 def without_terminal_queries(output: bytes) -> bytes:

@@ -11,6 +11,7 @@ from girginosvm.core.clock import RandomSource
 from girginosvm.daemon.secrets import HashingLimiter
 from girginosvm.features.auth import commands, passwords
 from girginosvm.features.auth.records import Account, find_account_by_id
+from girginosvm.features.auth.sign_in_attempts import normalize_source
 from girginosvm.features.context import ReadFn
 
 if TYPE_CHECKING:
@@ -27,11 +28,13 @@ class PasswordVerifier:
         self._dummy_hash = _dummy_hash(self._hasher, random_source)
         self._hashing_limiter = hashing_limiter
 
-    async def verify(self, account: Account | None, password: str) -> bool:
+    async def verify(self, account: Account | None, password: str, address: str) -> bool:
         """Return whether the account exists and has this password. Raises Unavailable if too many checks are
         waiting."""
         stored_hash = account.password_hash if account else self._dummy_hash
-        return await self._hashing_limiter.run(self._matches_hash, stored_hash, password)
+        return await self._hashing_limiter.run(
+            self._matches_hash, stored_hash, password, source=normalize_source(address)
+        )
 
     def _matches_hash(self, stored_hash: str, password: str) -> bool:
         from argon2.exceptions import VerificationError

@@ -8,7 +8,9 @@ from typing import Final
 
 from girginosvm.core.host.consoles import Channel
 
-_MAX_WAITING_CHUNKS: Final = 4096  # a user who falls further behind is disconnected
+# A user who falls further behind is disconnected.
+_MAX_WAITING_CHUNKS: Final = 4096
+_MAX_WAITING_BYTES: Final = 4 * 1024 * 1024
 
 
 class SharedSerial:
@@ -28,7 +30,7 @@ class SharedSerial:
         """Return the channel of another user, who gets ``history`` first."""
         user = _User(self, self._port)
         if history:
-            user.output.put_nowait(history)
+            user.add_output(history)
         self._users.add(user)
         return user
 
@@ -44,8 +46,8 @@ class SharedSerial:
         with contextlib.suppress(OSError):  # QEMU has ended
             while data := await self._port.receive():
                 for user in list(self._users):
-                    user.output.put_nowait(data)
-                    if user.output.qsize() > _MAX_WAITING_CHUNKS:
+                    user.add_output(data)
+                    if user.output.qsize() > _MAX_WAITING_CHUNKS or user.waiting_bytes > _MAX_WAITING_BYTES:
                         await self.remove(user)
         for user in self._users:
             user.output.put_nowait(b"")
@@ -56,9 +58,16 @@ class _User:
         self._serial = serial
         self._port = port
         self.output: asyncio.Queue[bytes] = asyncio.Queue()
+        self.waiting_bytes = 0
+
+    def add_output(self, data: bytes) -> None:
+        self.waiting_bytes += len(data)
+        self.output.put_nowait(data)
 
     async def receive(self) -> bytes:
-        return await self.output.get()
+        data = await self.output.get()
+        self.waiting_bytes -= len(data)
+        return data
 
     async def send(self, data: bytes) -> None:
         await self._port.send(data)

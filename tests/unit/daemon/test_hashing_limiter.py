@@ -88,3 +88,14 @@ async def test_creating_users_and_signing_in_share_the_limit(tmp_path: Path) -> 
     results = await asyncio.gather(*tasks, return_exceptions=True)
     assert [getattr(result, "code", "done") for result in results] == ["done", "done", "sign-in-busy"]
     assert work.max_running == 1
+
+
+async def test_one_address_cannot_fill_the_queue() -> None:
+    work, limiter = BlockedWork(), HashingLimiter(max_concurrent=1, max_waiting=4)
+    sources = ["192.0.2.1"] * 4 + ["192.0.2.2"]
+    tasks = [asyncio.create_task(limiter.run(work, "a", source=source)) for source in sources]
+    await asyncio.sleep(0)
+    work.release.set()
+    results = await asyncio.gather(*tasks, return_exceptions=True)
+    assert [isinstance(result, Unavailable) for result in results] == [False, False, True, True, False]
+    assert await limiter.run(work, "b", source="192.0.2.1") == "B"

@@ -225,3 +225,18 @@ async def test_help_page_is_rendered_safely(server: SampleServer):
     for other in ("body-invalid", "..%2fsecret", "toy-exists.md", "%00"):
         status, body, _ = await server.request("GET", f"/problems/{other}", token="")
         assert (status, body["code"]) == (404, "route-missing")
+
+
+async def test_query_string_of_a_change_is_refused_and_not_ignored(server: SampleServer):
+    """Otherwise `?rehearse=true` would carry the change out."""
+    body = {"email": "a@example.net", "password": "p"}
+    status, response, _ = await server.request("POST", "/v1/login?rehearse=true", body=body)
+    assert (status, response["code"], server.backend.callers) == (422, "query-invalid", [])
+
+
+@pytest.mark.parametrize("name", ["Idempotency-Key", "X-Why", "X-Min-Index"])
+async def test_header_with_two_values_is_refused(server: SampleServer, name: str):
+    start = "GET /v1/toys" if name == "X-Min-Index" else "POST /v1/toys/car/grow"
+    headers = f"Host: localhost\r\nAuthorization: Bearer good\r\nConnection: close\r\n{name}: 1\r\n{name}: 2"
+    answer = await server.send_raw(f"{start} HTTP/1.1\r\n{headers}\r\n\r\n".encode())
+    assert b"header-invalid" in answer

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
+import msgspec
+
 from girginosvm.core.access import Role
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
@@ -15,7 +17,7 @@ from girginosvm.features.auth.records import (
     Account,
     find_account_by_id,
 )
-from girginosvm.features.auth.responses import Disabled, UserResult
+from girginosvm.features.auth.responses import Disabled, RemainingSchedule, UserResult
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -152,6 +154,18 @@ class SetPassword(Command, frozen=True, kw_only=True):
         sign_in_attempts.forget_sources(tx, account.id)
 
 
+@since(level=3, before=legacy.no_schedules)
+def _schedules_of(tx: Tx, email: str) -> tuple[RemainingSchedule, ...]:
+    """Return the schedules that a user has added, also with one of the user's tokens."""
+    authors = {email, *token_ownership.tokens_created_by(tx, email)} - set(token_ownership.RESERVED_NAMES)
+    rows = tx.all(
+        "SELECT schedule.*, vm.project || '/' || vm.name AS vm_name FROM schedule JOIN vm ON vm.id = schedule.vm "
+        "WHERE schedule.created_by IN (SELECT value FROM json_each(?)) ORDER BY schedule.created_index, schedule.id",
+        (msgspec.json.encode(sorted(authors)).decode(),),
+    )
+    return tuple(RemainingSchedule(row["id"], row["vm_name"], row["what"], row["cron"]) for row in rows)
+
+
 @action(
     "POST /v1/users/{user}/disable",
     cli="user disable",
@@ -163,7 +177,7 @@ class SetPassword(Command, frozen=True, kw_only=True):
 )
 class DisableUser(Command, frozen=True, kw_only=True):
     """The user cannot sign in any more. Ends all sessions of the user, and revokes the API and join tokens that the
-    user created. The last administrator cannot be locked."""
+    user created. Schedules of the user keep running, and are listed. The last administrator cannot be locked."""
 
     user: UserRef
     keep_tokens: Annotated[bool, field("Do not revoke the tokens that this user created.", since=2)] = False
@@ -179,7 +193,8 @@ class DisableUser(Command, frozen=True, kw_only=True):
         tx.execute("UPDATE user SET disabled = 1 WHERE id = ?", (self.user,))
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
         tx.event("user.disabled", "user", self.user, event_text("user.disabled", email=account.email))
-        return self._revoke_tokens(tx, account)
+        answer = self._revoke_tokens(tx, account)
+        return msgspec.structs.replace(answer, schedules=_schedules_of(tx, account.email))
 
     @since(version=2, before=legacy.keep_tokens)
     def _revoke_tokens(self, tx: Tx, account: Account) -> Disabled:

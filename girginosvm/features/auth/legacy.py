@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from girginosvm.features.auth import sign_in_attempts
 from girginosvm.features.auth.records import Account, Session
-from girginosvm.features.auth.responses import Disabled
+from girginosvm.features.auth.responses import Disabled, RemainingSchedule
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -72,3 +72,8 @@ def record_success(command: OpenSession, tx: Tx, account: Account) -> int:
 def unlimited_session_end(tx: Tx, session: Session, expires_at_ms: int) -> int:
     """Let a session be renewed for ever."""
     return expires_at_ms
+
+
+def no_schedules(tx: Tx, email: str) -> tuple[RemainingSchedule, ...]:
+    """List no schedules of a locked user: their authors are not stored."""
+    return ()

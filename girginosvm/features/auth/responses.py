@@ -96,8 +96,18 @@ class UserResult(msgspec.Struct, frozen=True):
     user: str
 
 
+class RemainingSchedule(msgspec.Struct, frozen=True):
+    """A schedule that a locked user has added. It runs until it is deleted. ``vm`` is project/name."""
+
+    id: str
+    vm: str
+    action: str
+    cron: str
+
+
 class Disabled(msgspec.Struct, frozen=True, omit_defaults=True):
-    """ID of the locked user, and the names of the API tokens that were revoked."""
+    """ID of the locked user, the names of the API tokens that were revoked, and the schedules that remain."""
 
     user: str
     tokens: tuple[str, ...] = ()
+    schedules: tuple[RemainingSchedule, ...] = ()

@@ -18,7 +18,9 @@ _METRICS: Final = (
     ("network_received_bytes_total", "received_bytes", 1, "Received on all interfaces."),
     ("network_sent_bytes_total", "sent_bytes", 1, "Sent on all interfaces."),
 )
-_ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+# The format has no escapes for other control characters. Projects from earlier releases may contain them.
+_CONTROL_CHARACTERS: Final = dict.fromkeys(map(chr, (*range(0x20), *range(0x7F, 0xA0))), "\ufffd")
+_ESCAPES: Final = str.maketrans(_CONTROL_CHARACTERS | {"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
 def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> Iterator[str]:

@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import creation, legacy
 from girginosvm.features.network.definition import define_network, invalid, with_single_addresses
 from girginosvm.features.network.overlaps import require_no_overlap
+from girginosvm.features.network.projects import check_project
 from girginosvm.features.network.records import Network, find_network, get_network
 from girginosvm.features.node import service as nodes
 from girginosvm.state import removals
@@ -125,6 +126,7 @@ class AddNetwork(Command, frozen=True, kw_only=True):
     def create(self, tx: Tx) -> dict[str, str]:
         """Create the network as the newest version does. Other commands call this, since their versions differ."""
         network = define_network(self)
+        check_project(tx, self.project)
         creation.require_free_names(tx, network)
         require_no_overlap(tx, network)
         columns = msgspec.structs.asdict(network) | {"number": creation.free_number(tx)}

@@ -10,8 +10,8 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
-from girginosvm.features.schedule import service
-from girginosvm.features.schedule.cron import parse_cron
+from girginosvm.features.schedule import legacy, service
+from girginosvm.features.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.schedule.records import StoredSchedule
 from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, is_in_one_pool, plan_snapshot, supports_snapshots
 from girginosvm.features.timestamps import rfc3339
@@ -29,6 +29,16 @@ _DEFAULT_KEEP: Final = 7
 
 def _invalid(pointer: str, detail: Message | str) -> Invalid:
     return Invalid("schedule-invalid", detail, errors=(field_error(pointer, detail),))
+
+
+@since(level=3, before=legacy.cron_as_written)
+def _stored_cron(tx: Tx, text: str) -> str:
+    return to_stored_form(text)
+
+
+@since(level=3)
+def _record_author(tx: Tx, schedule: str) -> None:
+    tx.execute("UPDATE schedule SET created_by = ? WHERE id = ?", (tx.actor.name, schedule))
 
 
 @since(level=3)
@@ -85,14 +95,15 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
                 ),
             )
         keep = (self.keep or _DEFAULT_KEEP) if self.what == "snapshot" else 0
-        schedule = service.ImportedSchedule(tx.new_id(), self.what, cron, keep)
         try:
+            schedule = service.ImportedSchedule(tx.new_id(), self.what, _stored_cron(tx, cron), keep)
             next_ms = service.insert_schedule(tx, self.vm, schedule)
         except ValueError as error:
             raise _invalid(
                 "/cron", phrase("cannot use the cron expression {cron}: {reason}", cron=repr(cron), reason=error)
             ) from error
-        text = event_text("schedule.added", name=row.name, what=self.what, cron=cron)
+        _record_author(tx, schedule.id)
+        text = event_text("schedule.added", name=row.name, what=self.what, cron=schedule.cron)
         tx.event("schedule.added", "vm", self.vm, text)
         return {"schedule": schedule.id, "next_at": rfc3339(next_ms)}
 
@@ -148,9 +159,9 @@ class RunSchedule(Command, frozen=True, kw_only=True):
         names, result, operation = {"name": vm.name, "what": row.action}, "missed", ""
         if due_ms < tx.log_time_ms - MAX_DELAY_MS:  # one event for all that were missed
             tx.event("schedule.missed", "vm", vm.id, event_text("schedule.missed", time=rfc3339(due_ms), **names))
-            next_ms = cron.next_after(tx.log_time_ms - MAX_DELAY_MS)
+            next_ms = service.next_run_ms(tx, cron, tx.log_time_ms - MAX_DELAY_MS)
         else:
-            next_ms = cron.next_after(tx.log_time_ms)
+            next_ms = service.next_run_ms(tx, cron, tx.log_time_ms)
             try:
                 operation = _start(tx, row, vm)
                 result = "done" if operation else "skipped"

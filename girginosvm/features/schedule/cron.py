@@ -14,7 +14,7 @@ from girginosvm.features.timestamps import calendar_day
 
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 1440 * _MINUTE_MS
-_SEARCHED_DAYS: Final = 8 * 366 + 1  # from one 29 February to the next
+_SEARCHED_YEARS: Final = 40  # the longest time between two 29 Februaries that are the same weekday
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 # Each field has a name, its lowest and highest value, and the names of its values from the lowest on.
@@ -26,6 +26,15 @@ _FIELDS: Final = (
     (phrase("weekday"), 0, 7, _WEEKDAYS),
 )
 _SHORT_FORMS: Final = {"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *"}
+# Further spellings, with the one that is stored: a VM can take its schedules to a cluster of an older release.
+_OTHER_SHORT_FORMS: Final = {"@midnight": "@daily", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *"}
+_FULL_NAME: Final = re.compile(
+    r"\b(january|february|march|april|june|july|august|september|october|november|december"
+    r"|(sun|mon|tues|wednes|thurs|fri|satur)day)\b",
+    re.ASCII | re.IGNORECASE,
+)
+_VARIABLE: Final = re.compile(r"(\w+)\s*=", re.ASCII)
+_STEP: Final = re.compile(r"/([0-9]+)")
 _PART: Final = re.compile(r"(\*|(\w+)(?:-(\w+))?)(?:/(\d+))?", re.ASCII)
 
 
@@ -42,9 +51,9 @@ class Cron(NamedTuple):
     weekdays: list[int]
     needs_both: bool
 
-    def next_after(self, time_ms: int) -> int:
+    def next_after(self, time_ms: int, *, years: int = _SEARCHED_YEARS) -> int:
         """Return the first matching minute after ``time_ms``. Raises ValueError if there is none."""
-        for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms + _SEARCHED_DAYS * _DAY_MS, _DAY_MS):
+        for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms + (years * 366 + 1) * _DAY_MS, _DAY_MS):
             for hour in self.hours if self._matches(*calendar_day(midnight_ms)) else ():
                 for minute in self.minutes:
                     if (due_ms := midnight_ms + (60 * hour + minute) * _MINUTE_MS) > time_ms:
@@ -52,12 +61,56 @@ class Cron(NamedTuple):
         raise ValueError(phrase("no date matches it"))
 
     def _matches(self, month: int, day: int, weekday: int) -> bool:
+        if month not in self.months:
+            return False
         matches = day in self.days, any(wanted % 7 == weekday % 7 for wanted in self.weekdays)
-        return month in self.months and (all(matches) if self.needs_both else any(matches))
+        return all(matches) if self.needs_both else any(matches)
+
+
+def to_stored_form(text: str) -> str:
+    """Return the expression of a new schedule as it is stored.
+
+    Raises ValueError for a form of crontab(5) that is not supported, or that would not do what it seems to.
+    """
+    words = text.split()
+    if variable := _VARIABLE.match(text):
+        raise ValueError(phrase("{name}= is not supported; write only the times, in UTC", name=variable[1]))
+    if words and words[0].startswith("@"):
+        return _stored_short_form(words)
+    if "~" in text:
+        raise ValueError(phrase("random times with ~ are not supported; choose a fixed one"))
+    if len(words) == len(_FIELDS):
+        for word, (name, lowest, highest, _) in zip(words, _FIELDS, strict=True):
+            _check_steps(word, name, highest - lowest + 1)
+    return _FULL_NAME.sub(lambda name: name[0][:3], text)
+
+
+def _stored_short_form(words: list[str]) -> str:
+    form, forms = words[0].lower(), [*_SHORT_FORMS, *_OTHER_SHORT_FORMS]
+    if form not in forms:
+        raise ValueError(
+            phrase("{form} is not supported; write five fields, or one of {forms}", form=form, forms=", ".join(forms))
+        )
+    if len(words) > 1:
+        raise ValueError(phrase("nothing may follow {form}", form=form))
+    return _OTHER_SHORT_FORMS.get(form, words[0])
+
+
+def _check_steps(word: str, name: Message, count: int) -> None:
+    """Refuse a step that is larger than its field: ``*/90`` as the minute runs every hour, not every 90 minutes."""
+    if (step := max(map(int, _STEP.findall(word)), default=0)) > count:
+        raise ValueError(
+            phrase(
+                "the step {step} of the {name} is larger than {count}: a step counts only within its field",
+                step=step,
+                name=name,
+                count=count,
+            )
+        )
 
 
 def parse_cron(text: str) -> Cron:
-    """Parse a cron expression. Raises ValueError with the reason if it is invalid."""
+    """Parse a cron expression in its stored form. Raises ValueError with the reason if it is invalid."""
     text = text.strip().lower()
     words = _SHORT_FORMS.get(text, text).split()
     if len(words) != len(_FIELDS):

@@ -12,7 +12,8 @@ from girginosvm.state.reader import Reader
 
 class Schedule(msgspec.Struct, frozen=True, kw_only=True):
     """``last_result``: `running`, `done`, `failed`, `refused`, `missed`, `skipped` (there was nothing to do), or empty.
-    The history of the VM has the reason."""
+    The history of the VM has the reason. ``created_by``: the user or token that has added it; empty if it is older
+    than release 0.3.0, or has come with a node that joined."""
 
     id: str
     action: str
@@ -21,6 +22,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True):
     next_at: str
     last_at: str | None
     last_result: str
+    created_by: str = ""
 
 
 class Schedules(msgspec.Struct, frozen=True):
@@ -44,6 +46,7 @@ def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
         next_at=rfc3339(row.next_ms),
         last_at=rfc3339(row.last_ms) if row.last_ms else None,
         last_result=state or row.result,
+        created_by=row.created_by,
     )
 
 

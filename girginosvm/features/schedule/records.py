@@ -15,3 +15,4 @@ class StoredSchedule(Record, frozen=True, kw_only=True, rename={"action": "what"
     last_ms: int
     result: str
     operation: str
+    created_by: str = ""

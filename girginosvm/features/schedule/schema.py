@@ -20,4 +20,5 @@ END;
 """,
         level=2,
     ),
+    SchemaChange(2, "ALTER TABLE schedule ADD COLUMN created_by TEXT NOT NULL DEFAULT '';", level=3),
 )

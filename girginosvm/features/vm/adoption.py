@@ -13,6 +13,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.projects import check_project
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import candidate_result
@@ -86,6 +87,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         except msgspec.ValidationError as error:
             detail = phrase("{name} is not a valid VM name; choose another one with --name", name=repr(name))
             raise Invalid("name-invalid", detail, errors=(field_error("/name", detail),)) from error
+        check_project(tx, self.project)
         check_name_free(tx, self.project, name)
         generation = _first_generation(tx, row)
         insert_vm(

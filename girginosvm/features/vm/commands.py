@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.projects import check_project
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementResult
 from girginosvm.features.operation import service as operations
@@ -205,6 +206,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
         return 2 if needs_v2 else 1
 
     def apply(self, tx: Tx) -> OperationStarted:
+        check_project(tx, self.project)
         check_name_free(tx, self.project, self.name)
         image = images.get_ready_image(tx, self.image)
         is_iso, hardware = image.is_iso, new_hardware(tx, self, image)

@@ -34,6 +34,7 @@ COLUMNS_THAT_DIFFER = {
     "the VM is on its node because it was brought": {"placement.reasons", "placement.generation"},
     "revisions, runs and reboots are counted from zero": {"firewall.revision", "schedule.next_ms", "reboots"},
     "a stop that has not happened yet is requested again": {"vm.generation"},
+    "users and tokens stay in the archive": {"schedule.created_by"},
 }
 # Their rows need a second node, dedicated cores or work in progress. Other tests bring them along.
 COMPARED_ELSEWHERE = {

@@ -28,6 +28,10 @@ def main() -> int:
         from girginosvm.hypervisor.migration import channel
 
         return channel.main()
+    if command == "__read-image":
+        from girginosvm.hypervisor.storage.image_files import reader
+
+        return reader.main(words[1:])
     if command == "__shut-down-guests":
         from girginosvm.daemon import guest_shutdown
 

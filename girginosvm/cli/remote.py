@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from girginosvm.cli import node_installation
-from girginosvm.cli.client import Client, Response, new_idempotency_key, open_upload
+from girginosvm.cli.client import Client, Response, new_idempotency_key, open_upload, with_query
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.output import Console, escape_control_characters
@@ -206,7 +206,8 @@ def upload(invocation: Invocation, client: Client, console: Console) -> int:
     path = invocation.options._file
     try:
         with open_upload(path) as file:
-            response = client.upload(invocation.command["method"], invocation.path, file, key, reason)
+            route = with_query(invocation.path, invocation.parameters)
+            response = client.upload(invocation.command["method"], route, file, key, reason)
     except CliError as error:
         _add_retry_hint(error, key)
         raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gzip
 import io
 import json
 import os
@@ -40,7 +41,7 @@ def check(root: Path) -> None:
         node.wait_until_ready()
         image = root / "image.qcow2"
         with open(image, "wb") as file:
-            file.write(_IMAGE)
+            file.write(gzip.compress(_IMAGE))  # so that the process that reads uploads is tested, too
         node.run("image", "upload", "tiny", "--file", str(image))
         node.run("vm", "create", "selftest", "--image", "tiny")
         state = json.loads(node.run("vm", "show", "selftest", "--format", "json"))["state"]

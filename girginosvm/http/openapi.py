@@ -182,6 +182,7 @@ def _operation(
         if issubclass(kind, Query):
             parameters += [_parameter(name, read_options_schema, "query") for name in read_option_names(kind)]
     elif issubclass(kind, StreamingRequest) and kind.is_upload:
+        parameters += [_parameter(name, schema, "query") for name in other_fields]
         operation["requestBody"] = {"required": True, "content": _BINARY}
     elif other_fields:
         operation["requestBody"] = _body(schema, other_fields)

@@ -24,6 +24,7 @@ from girginosvm.core.host.host_types import (
     SeedSpec,
     VolumeSpec,
 )
+from girginosvm.core.host.image_types import UploadFacts
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.host.processor_types import HostProcessor
@@ -265,9 +266,9 @@ class Leases(Protocol):
 class Images(Protocol):
     """The image store of this node."""
 
-    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> bool:
+    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> UploadFacts:
         """Replace an upload in another format by a qcow2 file of at most ``max_bytes``. ``check_growth`` is called
-        before an unpacked file grows to a size. Returns whether it was an ISO image."""
+        before an unpacked file grows to a size. Returns what the file says about itself."""
         ...
 
     async def inspect(self, path: Path) -> ImageFacts:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import os
 import signal
 import time
 from asyncio.subprocess import DEVNULL, PIPE, Process
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +16,9 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import failpoint
+from girginosvm.hypervisor import sandbox
 
+NOT_SANDBOXED: Final = 125  # exit code: the program was not started, since it would have run as root
 _MAX_OUTPUT_BYTES: Final = 1 << 20
 _READ_BYTES: Final = 1 << 16
 # Drivers parse the output, so it must not depend on the operator's language.
@@ -30,6 +33,15 @@ def _end_with_parent() -> None:
     """Let the kernel kill this process when the one that has started it ends (prctl(2)). setpriv(1) does the same, but
     needs a capability that our service lacks."""
     _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+
+
+def _enter_sandbox() -> None:
+    """An exception here would not reach the parent with its reason."""
+    try:
+        sandbox.drop_rights()
+    except OSError:
+        os.write(2, b"cannot give up root; the service needs CAP_SETUID, CAP_SETGID and CAP_SYS_ADMIN")
+        os._exit(NOT_SANDBOXED)
 
 
 class ProcessResult(msgspec.Struct, frozen=True):
@@ -92,11 +104,15 @@ async def run(
     on_output: Callable[[bytes], None] | None = None,
     ends_with_us: bool = False,
     stall_s: float = 0,
+    sandboxed: bool = False,
+    descriptors: tuple[int, ...] = (),
+    environment: Mapping[str, str] | None = None,
 ) -> ProcessResult:
     """Run a program to its end and return the result, whatever its exit code. Keeps ``max_bytes`` of each stream.
     ``on_output`` gets the standard output as it arrives. With ``ends_with_us``, the program is killed when this process
     ends, so that the next one can do its work again. With ``stall_s``, it is also killed when it has done nothing for
-    that long.
+    that long. With ``sandboxed``, it has neither root nor network, and ends with us. It inherits ``descriptors``, and
+    gets ``environment`` in addition to the usual variables.
 
     Raises HostError ``program-missing``, or ``program-timeout`` after the program was killed."""
     started = time.monotonic()
@@ -106,8 +122,9 @@ async def run(
             stdin=PIPE,
             stdout=PIPE,
             stderr=PIPE,
-            env=_ENVIRONMENT,
-            preexec_fn=_end_with_parent if ends_with_us else None,
+            env={**_ENVIRONMENT, **(environment or {})},
+            pass_fds=descriptors,
+            preexec_fn=_enter_sandbox if sandboxed else _end_with_parent if ends_with_us else None,
         )
     except OSError as error:
         raise HostError("program-missing", f"cannot run {argv[0]}: {error.strerror}") from error

@@ -15,9 +15,11 @@ import zlib
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.core.host.image_types import UploadFacts
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
+from tests.support.disk_files import EFI_PARTITION, dynamic_vhd, gpt_disk, ovf, tar, vhd_footer
 
 pytestmark = pytest.mark.host
 
@@ -42,10 +44,11 @@ def upload(tmp_path):
     return tmp_path / "images/upload-1.part"
 
 
-async def convert(path, check_growth=lambda size: None):
+async def convert(path, check_growth=lambda size: None, max_bytes=1 << 30):
     store = ImageStore(check=qemu_img.check)
-    await store.convert(path, check_growth=check_growth, max_bytes=1 << 30)
+    facts = await store.convert(path, check_growth=check_growth, max_bytes=max_bytes)
     await store.inspect(path)
+    return facts
 
 
 @pytest.mark.parametrize(
@@ -76,6 +79,35 @@ async def test_image_without_its_end_is_refused(raw, upload, options):
     with pytest.raises(Problem) as caught:
         await convert(upload)
     assert caught.value.code == "image-unsafe"
+
+
+@pytest.mark.parametrize("wrap", [dynamic_vhd, lambda disk: disk + vhd_footer(len(disk), 2)], ids=["dynamic", "fixed"])
+async def test_vhd_has_the_size_of_its_footer_not_of_its_geometry(raw, upload, wrap):
+    raw.write_bytes(gpt_disk(EFI_PARTITION))
+    upload.write_bytes(wrap(raw.read_bytes()))
+    assert await convert(upload) == UploadFacts(firmware="uefi")
+    run("compare", "-f", "raw", "-F", "qcow2", raw, upload)
+    assert (await qemu_img.describe(str(upload), "qcow2"))["virtual-size"] == raw.stat().st_size
+
+
+async def test_image_that_is_smaller_than_its_file_says_is_refused(raw, upload):
+    run("convert", "-O", "vmdk", raw, upload)
+    upload.write_bytes(upload.read_bytes().replace(b"RW 16384 ", b"RW 32768 "))
+    with pytest.raises(Problem, match="says that its disk has 16,777,216 bytes"):
+        await convert(upload)
+
+
+async def test_image_that_does_not_fit_is_not_called_damaged(raw, upload):
+    upload.write_bytes(raw.read_bytes())
+    with pytest.raises(Problem, match="does not fit"):
+        await convert(upload, max_bytes=MIB)
+    assert list(upload.parent.iterdir()) == [upload]
+
+
+async def test_compressed_ova_tells_firmware_and_capacity(upload):
+    description = ovf("disk", disk=f'ovf:capacity="{1 << 30}"', system='<Config key="firmware" value="efi"/>')
+    upload.write_bytes(gzip.compress(tar({"a.ovf": description, "disk": gzip.compress(gpt_disk())})))
+    assert await convert(upload) == UploadFacts(firmware="uefi", min_disk_bytes=1 << 30)
 
 
 async def test_ova_gives_its_only_disk(raw, upload):
@@ -145,7 +177,6 @@ async def peak_bytes_of_conversion(path):
         tracemalloc.stop()
 
 
-@pytest.mark.xfail(reason="the agent reads a name of any length into its memory", raises=AssertionError)
 async def test_long_name_in_an_ova_takes_no_memory_of_the_agent(upload):
     header = tarfile.TarInfo("././@LongLink")
     header.type, header.size = tarfile.GNUTYPE_LONGNAME, 100 * MIB
@@ -153,7 +184,6 @@ async def test_long_name_in_an_ova_takes_no_memory_of_the_agent(upload):
     assert await peak_bytes_of_conversion(upload) < 80 * MIB
 
 
-@pytest.mark.xfail(reason="the agent allocates the dictionary that an xz file asks for", raises=AssertionError)
 async def test_large_xz_dictionary_takes_no_memory_of_the_agent(raw, upload):
     packed = bytearray(lzma.compress(raw.read_bytes(), preset=0))
     assert packed[12:16] == b"\x02\x00\x21\x01"  # the header of the first block, with the filter LZMA2

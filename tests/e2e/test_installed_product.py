@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import gzip
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support.disk_files import EFI_PARTITION, gpt_disk
 from tests.support.lab.almalinux_host import AlmaLinuxHost, build_requirements
 from tests.support.lab.installable import package_tree
 from tests.support.lab.lab_node import NETWORK_OPTIONS
@@ -20,7 +22,9 @@ UNITS = ("girginosvm-raft", "girginosvm")
 MAX_EXPOSURE = {
     "girginosvm-raft": 2.6,
     "girginosvm-guard": 2.6,
-    "girginosvm": 4.0,  # of it, 0.2 for the raw sockets that announce addresses, and 0.1 for killing a QEMU that hangs
+    # Of it, 0.2 for the raw sockets that announce addresses, 0.1 for killing a QEMU that hangs, and 0.2 for reading
+    # uploads as another user.
+    "girginosvm": 4.2,
 }  # of systemd-analyze security, from 0 to 10
 # Like a database with a write cache, the guest keeps its record in memory (/www), and flushes it when it shuts down.
 USER_DATA = """#!/bin/sh
@@ -49,6 +53,14 @@ def check_restrictions(host: AlmaLinuxHost) -> None:
         exposure = re.search(r"exposure level for .*: ([\d.]+)", report)
         assert exposure is not None, report
         assert float(exposure[1]) <= limit, report
+
+
+def check_upload(host: AlmaLinuxHost) -> None:
+    """The restrictions let the service unpack and convert an upload as a user without rights."""
+    (host.files / "root/disk.gz").write_bytes(gzip.compress(gpt_disk(EFI_PARTITION)))
+    host.girginosvm("image", "upload", "packed", "--file", "/root/disk.gz")
+    assert host.girginosvm("image", "show", "packed")["firmware"] == "uefi"
+    host.girginosvm("image", "rm", "packed", "--yes")
 
 
 def check_watchdog(host: AlmaLinuxHost) -> None:
@@ -91,6 +103,7 @@ def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
         assert host.main_process("girginosvm") == 0  # the administrator starts it
         host.start_services({"tiny": tiny})
     check_restrictions(center)
+    check_upload(center)
 
     center.girginosvm("center", "promote", "--public-url", f"https://{center.address}:1997")
     token = center.girginosvm("membership", "token", "create")["token"]

@@ -63,7 +63,7 @@ class ImageUploads:
                 partial(_check_growth, upload.path.parent, MAX_UPLOAD_BYTES),
             )
             store = self._context.host.images
-            is_iso = await store.convert(upload.path, check_growth=check_growth, max_bytes=max(0, free_bytes))
+            found = await store.convert(upload.path, check_growth=check_growth, max_bytes=max(0, free_bytes))
             facts = await store.inspect(upload.path)
             target = self._context.image_path(images.file_name(image_id, facts.format))
             record = RecordImage(
@@ -76,7 +76,9 @@ class ImageUploads:
                 virtual_bytes=facts.virtual_bytes,
                 format=_check_format(facts.format),
                 state="ready",
-                iso=is_iso,
+                iso=found.is_iso,
+                firmware=found.firmware if request.firmware == "auto" else request.firmware,
+                min_disk_gb=-(-found.min_disk_bytes // GIB),
             )
             failpoint("upload.rename:before")
             os.link(upload.path, unrecorded)  # see ``ImageStore.remove_leftovers``

@@ -179,6 +179,10 @@ class UploadImage(StreamingRequest, frozen=True, kw_only=True):
     is_upload: ClassVar[bool] = True
 
     name: Annotated[ImageName, field("Name of the image.")]
+    firmware: Annotated[
+        Literal["auto", "bios", "uefi"],
+        field("Firmware that new VMs of this image get; auto: the one that its OVF or its partitions need."),
+    ] = "auto"
 
 
 @action(

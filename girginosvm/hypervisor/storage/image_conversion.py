@@ -1,52 +1,64 @@
-"""Turns an uploaded file into a qcow2 image. The format comes from its first bytes, and qemu-img never guesses it.
+"""Turns an uploaded file into a qcow2 image. Child processes without root read it; the agent only stores their output.
 
-Formats that can name other files are refused if they do: such an image could copy any file of the host.
+The format comes from the file's bytes, and qemu-img never guesses it. Formats that can name other files are refused if
+they do: such an image is incomplete, and could copy other files of the host.
 """
 
 from __future__ import annotations
 
-import bz2
-import gzip
-import lzma
+import asyncio
+import contextlib
 import os
-import struct
-import tarfile
-import zlib
-from collections.abc import Callable
+import signal
+import sys
+from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import IO, Any, Final
 
+import msgspec
+
 from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.host.image_types import UploadFacts
+from girginosvm.core.system.child_process import own_command
+from girginosvm.hypervisor.process import ProcessResult, run
+from girginosvm.hypervisor.sandbox import lend
 from girginosvm.hypervisor.storage import qemu_img
-from girginosvm.hypervisor.storage.qcow2 import MAX_VIRTUAL, unsafe_image_error
+from girginosvm.hypervisor.storage.image_files.finding import Finding
+from girginosvm.hypervisor.storage.image_files.formats import HAS_PARENT, SPLIT_VMDK
+from girginosvm.hypervisor.storage.qcow2 import begins_empty, unsafe_image_error
 
 _CHUNK_BYTES: Final = 1 << 20
-_HEAD_BYTES: Final = 0x8006
 _TIMEOUT_S: Final = 6 * 3600
-_COMPRESSIONS: Final[dict[str, Callable[..., Any]]] = {"gzip": gzip.open, "xz": lzma.open, "bzip2": bz2.open}
-# Offset, bytes and format. An ISO image for USB sticks also has a boot sector.
-_SIGNATURES: Final = (
-    (0, b"QFI\xfb", "qcow2"),
-    (0, b"\x1f\x8b\x08", "gzip"),
-    (0, b"\xfd7zXZ\0", "xz"),
-    (0, b"BZh", "bzip2"),
-    (0, b"\x28\xb5\x2f\xfd", "zstd"),
-    (0, b"KDMV", "vmdk"),
-    (0, b"vhdxfile", "vhdx"),
-    (0, b"conectix", "vpc"),
-    (64, b"\x7f\x10\xda\xbe", "vdi"),
-    (257, b"ustar", "tar"),
-    (0x8001, b"CD001", "iso"),
-    (510, b"\x55\xaa", "raw"),
-)
+# An OVA may be compressed, and so may its disk.
+_LAYERS: Final = ("compressed", "tar", "compressed")
 _VMDK_KINDS: Final = ("monolithicSparse", "streamOptimized")
+# Writes what comes from a pipe to a file, and closes the pipe.
+SaveOutput = Callable[[IO[bytes], Path], Coroutine[Any, Any, None]]
 
 
-def detect_format(path: Path) -> str:
-    """Return the format of a file, or an empty string."""
-    with open(path, "rb") as file:
-        head = file.read(_HEAD_BYTES)
-    return next((name for offset, signature, name in _SIGNATURES if head.startswith(signature, offset)), "")
+async def convert_upload(path: Path, save: SaveOutput, *, max_bytes: int, has_qemu_img: bool) -> UploadFacts:
+    """Replace a file by the qcow2 image of its disk; without qemu-img, only by its unpacked content.
+
+    Raises Invalid ``image-unsafe``."""
+    try:
+        if begins_empty(path):  # it has no partitions, so no child has to look
+            return UploadFacts()
+        archive, disk = await _unpack(path, save)
+        image = disk
+        if disk.kind != "qcow2" and has_qemu_img:
+            await _convert(path, disk, max_bytes)
+            image = await _look(path, save)
+            _require_size(image, disk)
+    except OSError as error:
+        raise disk_error("image-unreadable", path.name, error) from error
+    finally:
+        _temporary(path).unlink(missing_ok=True)
+    return UploadFacts(
+        is_iso=disk.kind == "iso",
+        # BIOS is what programs write into an OVF by default, also for a disk that it cannot boot.
+        firmware="uefi" if "uefi" in (archive.firmware, image.firmware) else archive.firmware or image.firmware,
+        min_disk_bytes=archive.disk_bytes if archive.disk_bytes > image.disk_bytes else 0,
+    )
 
 
 def _temporary(path: Path) -> Path:
@@ -54,111 +66,102 @@ def _temporary(path: Path) -> Path:
     return path.with_name(f"{path.stem}-next.part")
 
 
-def unpack(path: Path, check_growth: Callable[[int], None]) -> None:
-    """Replace a compressed file by its content, and an OVA by its disk. That disk may be compressed, too."""
+async def _unpack(path: Path, save: SaveOutput) -> tuple[Finding, Finding]:
+    """Replace a packed file by its disk. Returns what was found in the archive, if there is one, and in the disk."""
+    archive, layers = Finding(), list(_LAYERS)
+    while (found := await _look(path, save, *layers)).kind in layers:
+        os.replace(_temporary(path), path)
+        archive = found if found.kind == "tar" else archive
+        del layers[: layers.index(found.kind) + 1]
+    return archive, found
+
+
+async def _look(path: Path, save: SaveOutput, *packed_kinds: str) -> Finding:
+    """Let a child process read the file. The content of one of ``packed_kinds`` is in the temporary file afterwards."""
+    with _pipe() as (output, pipe), lend(path) as file:
+        saving = asyncio.create_task(save(output, _temporary(path)))
+        try:
+            result = await run(
+                *own_command("__read-image", str(file), str(pipe.fileno()), *packed_kinds),
+                timeout_s=_TIMEOUT_S,
+                ends_with_us=True,
+                descriptors=(file, pipe.fileno()),
+                environment={"PYTHONPATH": os.pathsep.join(sys.path)},
+            )
+        finally:
+            pipe.close()
+            await saving
+    return _finding(result)
+
+
+@contextlib.contextmanager
+def _pipe() -> Iterator[tuple[IO[bytes], IO[bytes]]]:
+    read_end, write_end = os.pipe()
+    with open(read_end, "rb") as reader, open(write_end, "wb") as writer:
+        yield reader, writer
+
+
+def _finding(result: ProcessResult) -> Finding:
+    if result.code == -signal.SIGPROF:
+        raise unsafe_image_error("the file needs too much time to be read; convert it to qcow2, and upload that")
     try:
-        for allowed in (_COMPRESSIONS, ("tar",), _COMPRESSIONS):
-            if (kind := detect_format(path)) not in allowed:
-                continue
-            source: Any
-            with tarfile.open(path, "r:") if kind == "tar" else _COMPRESSIONS[kind](path) as source:
-                _write_sparse(_only_disk(source) if kind == "tar" else source, _temporary(path), check_growth)
-            os.replace(_temporary(path), path)
-    except (OSError, EOFError, lzma.LZMAError, zlib.error, tarfile.TarError) as error:
-        if isinstance(error, OSError) and error.errno:
-            raise disk_error("image-unreadable", path.name, error) from error
-        raise unsafe_image_error(f"the file cannot be unpacked; it is incomplete or damaged ({error})") from error
-    finally:
-        _temporary(path).unlink(missing_ok=True)
+        finding = msgspec.json.decode(result.out, type=Finding)
+    except msgspec.MsgspecError as error:
+        reason = result.err.strip().rpartition("\n")[2][:300] or f"exit code {result.code}"
+        raise HostError("image-unreadable", f"the process that reads the upload has failed: {reason}") from error
+    if finding.refusal:
+        raise unsafe_image_error(finding.refusal)
+    return finding
 
 
-def _only_disk(archive: tarfile.TarFile) -> IO[bytes]:
-    suffixes = (".vmdk", ".vhd", ".vhdx", ".vdi", ".qcow2", ".img", ".raw")
-    members = (member for member, _ in zip(archive, range(1000), strict=False))
-    disks = [each for each in members if each.isfile() and each.name.lower().removesuffix(".gz").endswith(suffixes)]
-    file = archive.extractfile(disks[0]) if len(disks) == 1 else None
-    if file is None:
-        raise unsafe_image_error(
-            f"the archive has {len(disks)} disks instead of one; unpack it with tar, and upload each"
-        )
-    return file
-
-
-def _write_sparse(source: IO[bytes], path: Path, check_growth: Callable[[int], None]) -> None:
-    with open(path, "wb") as target:
+def write_sparse(source: IO[bytes], path: Path, check_growth: Callable[[int], None]) -> None:
+    """Copy ``source`` to a new file, with holes for its zeros. Closes it, so that its writer ends after an error."""
+    with source, open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as target:
+        zeros = bytes(_CHUNK_BYTES)
         while chunk := source.read(_CHUNK_BYTES):
             check_growth(target.tell() + len(chunk))
-            if chunk.count(0) == len(chunk):
+            if chunk == zeros:
                 target.seek(len(chunk), os.SEEK_CUR)
             else:
                 target.write(chunk)
         target.truncate()
 
 
-async def convert_to_qcow2(path: Path, kind: str, max_bytes: int) -> None:
-    """Replace a file of this format. Raises Invalid ``image-unsafe``."""
-    if kind == "zstd":
-        raise unsafe_image_error("zstd is not supported; use: zstd -dc FILE | girginosvm image upload NAME --file -")
-    if kind not in ("vmdk", "vhdx", "vpc", "vdi", "iso", "raw"):
-        raise unsafe_image_error(
-            "the file is no image: neither qcow2, VMDK in one file, VHDX, VHD, VDI, OVA, ISO, nor a raw disk with a "
-            "partition table"
-        )
-    source_format, target = "raw" if kind == "iso" else kind, _temporary(path)
+async def _convert(path: Path, disk: Finding, max_bytes: int) -> None:
+    source_format, target = "raw" if disk.kind == "iso" else disk.kind, _temporary(path)
+    target.unlink(missing_ok=True)
+    if source_format == "raw":
+        os.truncate(path, disk.disk_bytes)  # without the footer of a fixed VHD
+    # For a VHD of a program that it does not know, QEMU before 10 takes the size from the geometry, which is less.
+    options = "driver=vpc,force_size_calc=current_size" if source_format == "vpc" else f"driver={source_format}"
     try:
-        await _require_single_file(path, source_format)
-        await _require_complete(path, kind)
-        arguments = ("convert", "-t", "writeback", "-f", source_format, "-O", "qcow2", str(path), str(target))
-        await qemu_img.qemu_img(*arguments, writes_bytes=max_bytes, timeout_s=_TIMEOUT_S)
-        os.replace(target, path)
+        await _require_single_file(path, options)
+        if source_format in ("vmdk", "vdi", "vhdx"):
+            await qemu_img.check(path, source_format)
+        await qemu_img.convert_untrusted(path, options, target, writes_bytes=max_bytes, timeout_s=_TIMEOUT_S)
     except HostError as error:
         if error.code != "program-failed":
             raise
-        reason = error.detail.replace(str(path), "the image")
-        raise unsafe_image_error(f"the image is damaged, or too large for the free space: {reason}") from error
-    finally:
-        target.unlink(missing_ok=True)
+        if any(text in error.detail for text in ("No space left", "Disk quota", "File too large", "exit code -25")):
+            detail = "the converted image does not fit on this node; delete images, or upload it to another node"
+            raise HostError("disk-full", detail) from error
+        raise unsafe_image_error(f"the image is damaged; export or download it again ({error.detail})") from error
+    os.replace(target, path)
 
 
-async def _require_single_file(path: Path, source_format: str) -> None:
-    # QEMU opens the files that the descriptor of a VMDK without a capacity names, even to describe it.
-    if source_format == "vmdk" and not _vmdk_capacity(path):
-        raise unsafe_image_error("the VMDK refers to other files; export it as one file")
-    facts = await qemu_img.describe(str(path), source_format)
-    details = facts.get("format-specific", {}).get("data", {})
-    if "backing-filename" in facts or (source_format == "vmdk" and details.get("create-type") not in _VMDK_KINDS):
-        raise unsafe_image_error("the image refers to other files; export it as one file, without snapshots")
-    if not 0 < facts["virtual-size"] <= MAX_VIRTUAL:
-        raise unsafe_image_error(f"invalid disk size of {facts['virtual-size']:,} bytes")
+async def _require_single_file(path: Path, options: str) -> None:
+    """QEMU must read the headers as our own parsers did."""
+    facts = await qemu_img.describe_untrusted(path, options)
+    if "backing-filename" in facts:
+        raise unsafe_image_error(HAS_PARENT)
+    if facts["format"] == "vmdk" and facts["format-specific"]["data"].get("create-type") not in _VMDK_KINDS:
+        raise unsafe_image_error(f"the VMDK refers to other files; {SPLIT_VMDK}")
 
 
-async def _require_complete(path: Path, kind: str) -> None:
-    """qemu-img would convert the missing end of a file to zeros."""
-    if kind in ("vmdk", "vdi", "vhdx"):
-        await qemu_img.check(path, kind)
-    if (missing := _needed_bytes(path, kind) - path.stat().st_size) > 0:
-        raise unsafe_image_error(f"the file is incomplete: at least {missing:,} bytes are missing at its end")
-
-
-def _needed_bytes(path: Path, kind: str) -> int:
-    """The size that a file has according to its header or its partition table."""
-    with open(path, "rb") as file:
-        head = file.read(0x8800).ljust(0x8800, b"\0")
-    if kind == "iso":
-        return int(struct.unpack_from("<I", head, 0x8050)[0] * 2048)
-    if kind == "vdi":
-        first_block, block_bytes, blocks = struct.unpack_from("<I28xI8xI", head, 0x158)
-        return int(first_block + blocks * block_bytes)
-    if kind != "raw":
-        return 0
-    if head.startswith(b"EFI PART", 512):
-        return int((struct.unpack_from("<Q", head, 512 + 32)[0] + 1) * 512)  # the sector of the second header
-    partitions = struct.iter_unpack("<B3xB3xII", head[446:510])
-    return max(
-        (512 * (first + count) for flag, used, first, count in partitions if used and flag in (0, 128)), default=0
-    )
-
-
-def _vmdk_capacity(path: Path) -> int:
-    with open(path, "rb") as file:
-        return int(struct.unpack("<12xQ", file.read(20).ljust(20, b"\0"))[0])
+def _require_size(image: Finding, disk: Finding) -> None:
+    """qemu-img rounds up to whole sectors."""
+    if image.kind != "qcow2" or not 0 <= image.disk_bytes - disk.disk_bytes < 512:
+        raise unsafe_image_error(
+            f"the file says that its disk has {disk.disk_bytes:,} bytes, but it contains {image.disk_bytes:,}; export "
+            "it again, if possible as qcow2 or raw"
+        )

@@ -10,11 +10,12 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import IO, BinaryIO, Final, TypeVar
 
 from girginosvm.core.errors import HostError, Invalid, disk_error
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.host.host_types import ImageFacts
+from girginosvm.core.host.image_types import UploadFacts
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.system.durable_files import fsync_path
@@ -52,23 +53,23 @@ class ImageStore:
         self._check = check
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="images")
 
-    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> bool:
+    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> UploadFacts:
         """See ``Images``. Without ``check`` there is no qemu-img, and ``inspect`` refuses other formats."""
-
-        def unpack(check_cancelled: CheckCancelled) -> str:
-            def on_growth(size: int) -> None:
-                check_cancelled()
-                check_growth(size)
-
-            image_conversion.unpack(path, on_growth)
-            return image_conversion.detect_format(path)
 
         from girginosvm.hypervisor.storage import image_conversion  # most nodes never get an upload
 
-        kind = await self._cancellable(unpack)
-        if kind != "qcow2" and self._check is not None:
-            await image_conversion.convert_to_qcow2(path, kind, max_bytes)
-        return kind == "iso"
+        async def save(output: IO[bytes], target: Path) -> None:
+            def write(check_cancelled: CheckCancelled) -> None:
+                def on_growth(size: int) -> None:
+                    check_cancelled()
+                    check_growth(size)
+
+                image_conversion.write_sparse(output, target, on_growth)
+
+            await self._cancellable(write)
+
+        has_qemu_img = self._check is not None
+        return await image_conversion.convert_upload(path, save, max_bytes=max_bytes, has_qemu_img=has_qemu_img)
 
     async def inspect(self, path: Path) -> ImageFacts:
         """Check an image file and return its format, sizes and SHA-256."""

@@ -6,8 +6,10 @@ file of the host (for example CVE-2024-32498). Both are refused, and so is every
 
 from __future__ import annotations
 
+import os
 import struct
-from typing import BinaryIO, Final
+from pathlib import Path
+from typing import IO, Final
 
 import msgspec
 
@@ -15,6 +17,7 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.parsing.units import TIB
 
 MAX_VIRTUAL: Final = 64 * TIB
+OFFSET_MASK: Final = 0x00FFFFFFFFFFFE00  # in an entry of an L1 or L2 table
 _MAGIC: Final = b"QFI\xfb"
 _HEADER: Final = struct.Struct(">4sIQIIQIIQQIIQ")
 _HEADER_V3: Final = struct.Struct(">QQQII")
@@ -41,6 +44,7 @@ class Header(msgspec.Struct, frozen=True):
     version: int
     virtual_bytes: int
     cluster_bits: int
+    has_subclusters: bool = False
 
 
 def unsafe_image_error(detail: str) -> Invalid:
@@ -48,7 +52,7 @@ def unsafe_image_error(detail: str) -> Invalid:
     return Invalid("image-unsafe", detail)
 
 
-def read_header(file: BinaryIO, size: int) -> Header:
+def read_header(file: IO[bytes], size: int) -> Header:
     """Return the header of a qcow2 file. Raises Invalid ``image-unsafe`` with what is wrong."""
     file.seek(0)
     raw = file.read(_HEADER.size)
@@ -84,12 +88,28 @@ def read_header(file: BinaryIO, size: int) -> Header:
         raise unsafe_image_error("its tables are outside the file")
     if ref_clusters << cluster_bits > 64 * 1024 * 1024:
         raise unsafe_image_error(f"invalid refcount table of {ref_clusters:,} clusters")
-    if version == 3:
-        _check_v3(file, cluster_bits)
-    return Header(version, virtual, cluster_bits)
+    features = _check_v3(file, cluster_bits) if version == 3 else 0
+    return Header(version, virtual, cluster_bits, bool(features & _FEATURE_EXTL2))
 
 
-def _check_v3(file: BinaryIO, cluster_bits: int) -> None:
+def first_l2_table(file: IO[bytes]) -> int:
+    """Return the offset of the table that maps the start of the disk, or 0. The file's header must be valid."""
+    file.seek(40)
+    file.seek(int.from_bytes(file.read(8)))
+    return int.from_bytes(file.read(8)) & OFFSET_MASK
+
+
+def begins_empty(path: Path) -> bool:
+    """Return whether this is a qcow2 file whose disk was never written at its start. Raises as ``read_header``."""
+    with open(path, "rb") as file:
+        if file.read(len(_MAGIC)) != _MAGIC:
+            return False
+        read_header(file, file.seek(0, os.SEEK_END))
+        return not first_l2_table(file)
+
+
+def _check_v3(file: IO[bytes], cluster_bits: int) -> int:
+    """Return the incompatible features."""
     file.seek(_HEADER.size)
     raw = file.read(_HEADER_V3.size)
     if len(raw) < _HEADER_V3.size:
@@ -104,9 +124,10 @@ def _check_v3(file: BinaryIO, cluster_bits: int) -> None:
     if order > 6 or not 104 <= length <= 1 << cluster_bits:
         raise unsafe_image_error("the header has an invalid length")
     _check_extensions(file, length, 1 << cluster_bits)
+    return int(incompatible)
 
 
-def _check_extensions(file: BinaryIO, at: int, end: int) -> None:
+def _check_extensions(file: IO[bytes], at: int, end: int) -> None:
     for _ in range(64):
         file.seek(at)
         raw = file.read(8)

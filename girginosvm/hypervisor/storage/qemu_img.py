@@ -1,7 +1,8 @@
-"""Runs qemu-img(1), the only program that reads untrusted images, with limits and without network.
+"""Runs qemu-img(1) with limits and without network.
 
 A crafted image can make its reader use any amount of time, memory or disk. So prlimit(1) bounds address space,
-processor time and the size of written files, and as root each call has an empty network namespace.
+processor time and the size of written files, and as root each call has an empty network namespace. Until an image
+has passed ``check``, qemu-img reads it without root.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ import msgspec
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.hypervisor.process import ProcessResult, run
+from girginosvm.hypervisor.process import NOT_SANDBOXED, ProcessResult, run
+from girginosvm.hypervisor.sandbox import descriptor_path, lend
 
 _MEMORY_BYTES: Final = 2 * GIB
 _DEFAULT_TIMEOUT_S: Final = 30
@@ -31,12 +33,15 @@ _USABLE: Final = (0, 3)
 _CORRUPT: Final = 2
 
 
+def _limits(timeout_s: float, writes_bytes: int) -> tuple[str, ...]:
+    return f"--as={_MEMORY_BYTES}", f"--cpu={int(timeout_s)}", f"--fsize={writes_bytes}", "--core=0"
+
+
 async def _run_limited(
     *arguments: str, timeout_s: float, writes_bytes: int, on_output: Callable[[bytes], None] | None = None
 ) -> ProcessResult:
-    limits = (f"--as={_MEMORY_BYTES}", f"--cpu={int(timeout_s)}", f"--fsize={writes_bytes}", "--core=0")
     no_network = ("unshare", "--net", "--") if os.geteuid() == 0 else ()
-    command = ("prlimit", *limits, "--", *no_network, "qemu-img", *arguments)
+    command = ("prlimit", *_limits(timeout_s, writes_bytes), "--", *no_network, "qemu-img", *arguments)
     return await run(*command, timeout_s=timeout_s, on_output=on_output, ends_with_us=True, stall_s=_STALL_S)
 
 
@@ -105,17 +110,49 @@ async def list_snapshots(path: str) -> list[str]:
     return [snapshot["name"] for snapshot in (await describe(path, "qcow2")).get("snapshots", ())]
 
 
+async def _run_untrusted(
+    *arguments: str, files: tuple[int, ...], timeout_s: float, writes_bytes: int = MIB
+) -> ProcessResult:
+    """Run qemu-img without root. ``files`` are from ``sandbox.lend``; errors call them "the image"."""
+    command = ("prlimit", *_limits(timeout_s, writes_bytes), "--", "qemu-img", *arguments)
+    result = await run(*command, timeout_s=timeout_s, sandboxed=True, descriptors=files)
+    if result.code == NOT_SANDBOXED:
+        raise HostError("image-unreadable", f"qemu-img was not started: {result.err}")
+    return msgspec.structs.replace(result, err=re.sub(r"[^\s']*/proc/self/fd/\d+", "the image", result.err))
+
+
+async def describe_untrusted(path: Path, options: str) -> dict[str, Any]:
+    """Like ``describe``, for an upload. ``options`` name its format, as in ``driver=vmdk``."""
+    with lend(path) as file:
+        arguments = ("info", "--output=json", "--image-opts", f"{options},file.filename={descriptor_path(file)}")
+        result = await _run_untrusted(*arguments, files=(file,), timeout_s=_DEFAULT_TIMEOUT_S)
+    _require_success(result)
+    return msgspec.json.decode(result.out, type=dict[str, Any])
+
+
+async def convert_untrusted(path: Path, options: str, target: Path, *, writes_bytes: int, timeout_s: float) -> None:
+    """Write the disk of an upload to a new qcow2 file. Raises HostError ``program-failed``."""
+    with lend(path) as source, lend(target, create=True) as result_file:
+        result = await _run_untrusted(
+            *("convert", "-t", "writeback", "-O", "qcow2", "--image-opts"),
+            *(f"{options},file.filename={descriptor_path(source)}", descriptor_path(result_file)),
+            files=(source, result_file),
+            timeout_s=timeout_s,
+            writes_bytes=writes_bytes,
+        )
+    _require_success(result)
+
+
 async def check(path: Path, disk_format: str = "qcow2") -> None:
-    """Raise Invalid ``image-unsafe`` when the tables of a file are inconsistent or cannot be read within the
-    limits, HostError ``program-timeout`` when the time is not enough. Leaked clusters only waste space and are
-    accepted."""
-    result = await _run_limited(
-        "check", "-q", "-f", disk_format, str(path), timeout_s=_CHECK_TIMEOUT_S, writes_bytes=MIB
-    )
+    """Check the tables of a new image, which no VM uses yet. Leaked clusters only waste space and are accepted.
+
+    Raises Invalid ``image-unsafe`` when they are inconsistent or cannot be read within the limits, HostError
+    ``program-timeout`` when the time is not enough."""
+    with lend(path) as file:
+        arguments = ("check", "-q", "-f", disk_format, descriptor_path(file))
+        result = await _run_untrusted(*arguments, files=(file,), timeout_s=_CHECK_TIMEOUT_S)
     if result.code == _CORRUPT:
         raise Invalid("image-unsafe", "the image is corrupt or incomplete (according to qemu-img check)")
     if result.code not in _USABLE:
-        output = (
-            result.err.strip().replace(str(path), "the image")[-500:] or f"qemu-img failed with exit code {result.code}"
-        )
+        output = result.err.strip()[-500:] or f"qemu-img failed with exit code {result.code}"
         raise Invalid("image-unsafe", f"the image cannot be checked: {output}")

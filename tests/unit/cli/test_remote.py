@@ -132,6 +132,13 @@ def test_upload_sends_file_unchanged(agent: Any, run_cli: Callable[..., Any], tm
     assert agent.requests[0].body == file.read_bytes()
 
 
+def test_upload_sends_its_options_in_the_query(agent: Any, run_cli: Callable[..., Any], tmp_path: Path) -> None:
+    (tmp_path / "f").write_bytes(b"QFI\xfb")
+    agent.on("POST", "/v1/images/upload/tiny", (201, {"image": "0191"}))
+    assert run_cli(f"image upload tiny --file {tmp_path}/f --firmware uefi").code == 0
+    assert agent.requests[0].path == "/v1/images/upload/tiny?firmware=uefi"
+
+
 def test_upload_of_missing_file_is_usage_error(run_cli: Callable[..., Any]) -> None:
     result = run_cli("image upload rocky-10 --file /nowhere/a.qcow2")
     assert result.code == 2

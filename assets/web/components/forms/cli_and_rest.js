@@ -54,8 +54,12 @@ export function equivalents(operation) {
       const path = operation.path.replace(/\{(\w+)\}/g, (placeholder, name) =>
         values[name] ? encodeURIComponent(values[name]) : placeholder,
       );
+      // The body of an upload is its file, so its other values are in the query.
+      const query = new URLSearchParams(
+        Object.entries(operation.file ? values : {}).filter(([name]) => !operation.path.includes(`{${name}}`)),
+      ).toString();
       const request = [
-        `${operation.method} ${path}`,
+        `${operation.method} ${path}${query && `?${query}`}`,
         ...(hasNoIdempotencyKey(path) ? [] : ["\n", h("span", { class: "o" }, "Idempotency-Key: "), key]),
       ];
       if (operation.file)

@@ -97,14 +97,15 @@ function drawForm(element, { schema, method, path, cli, positionals }) {
   async function submit(event) {
     event.preventDefault();
     error.box.hidden = true;
-    const { name } = fields.values();
+    const { name, firmware } = fields.values();
     const [chosenFile] = file.files;
     if (!name) return fields.showErrors([{ pointer: "/name", detail: t("upload.no-name") }]);
     if (!chosenFile) return error.show({ message: t("upload.no-file") });
     submitButton.disabled = true;
     status.textContent = t("upload.runs");
     try {
-      await upload(name, path.replace("{name}", encodeURIComponent(name)), chosenFile);
+      const query = firmware ? `?${new URLSearchParams({ firmware })}` : "";
+      await upload(name, path.replace("{name}", encodeURIComponent(name)) + query, chosenFile);
       reloadSoon("images", 0);
       toast(t("said.uploaded", { name }));
       if (element.isConnected) go(to("images"));

@@ -1,0 +1,154 @@
+"""Finds the only disk of an OVA or another tar file, and compares it with the checksums of the manifest."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import re
+import tarfile
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import IO, Final
+from urllib.parse import unquote
+
+from girginosvm.hypervisor.storage.image_files import formats, ovf
+from girginosvm.hypervisor.storage.image_files.compression import CHUNK_BYTES
+from girginosvm.hypervisor.storage.image_files.ovf import Ovf, OvfDisk
+from girginosvm.hypervisor.storage.qcow2 import unsafe_image_error
+
+_MAX_MEMBERS: Final = 1000
+_DISK_NAME: Final = re.compile(r"\.(vmdk|vhdx?|vdi|qcow2|img|raw)(\.(gz|xz|bz2))?$", re.IGNORECASE)
+_CHECKSUM: Final = re.compile(r"(?im)^(MD5|SHA2?-?(?:1|256|512)) ?\((.{1,1000})\) ?= ?([0-9a-f]+)[ \r]*$")
+
+
+class _SmallReads(io.BufferedReader):
+    """tarfile reads a long name, or a list of attributes, at once, whatever size its header names."""
+
+    def read(self, size: int | None = -1) -> bytes:
+        if size is None or not 0 <= size <= CHUNK_BYTES:
+            raise tarfile.ReadError("a header is too long")
+        return super().read(size)
+
+
+def extract_disk(file: IO[bytes], write: Callable[[bytes], None]) -> Ovf:
+    """Pass the disk of an archive to ``write``, and return what its OVF says. Raises Invalid ``image-unsafe``."""
+    try:
+        with _SmallReads(io.FileIO(file.fileno(), closefd=False)) as source:
+            source.seek(0)
+            with tarfile.open(fileobj=source, mode="r:") as tar:
+                return _Archive(tar).extract_disk(write)
+    except (tarfile.TarError, ValueError, IndexError, OverflowError, RecursionError) as error:  # all occur in tarfile
+        raise unsafe_image_error(f"the archive is incomplete or damaged ({error}); download it again") from error
+
+
+def _base_name(name: str) -> str:
+    return name.replace("\\", "/").rpartition("/")[2]
+
+
+class _Archive:
+    """The files of a tar archive. Their names never become paths on the host."""
+
+    def __init__(self, tar: tarfile.TarFile) -> None:
+        self._tar = tar
+        members = list(islice(tar, _MAX_MEMBERS + 1))
+        # macOS keeps the attributes of a file in another one, whose name begins with ._
+        self._files = [each for each in members if each.isfile() and not _base_name(each.name).startswith("._")]
+        self._checksums: dict[str, tuple[str, str]] = {}
+        if self._named("ova.xml"):
+            raise unsafe_image_error(
+                "the file is an XVA of XenServer or XCP-ng; export the VM as OVA, or its disk as VHD"
+            )
+        if len(members) > _MAX_MEMBERS:
+            raise unsafe_image_error(
+                f"the archive has more than {_MAX_MEMBERS:,} files; unpack it, and upload the disk"
+            )
+
+    def extract_disk(self, write: Callable[[bytes], None]) -> Ovf:
+        for algorithm, name, digest in _CHECKSUM.findall(self._small_file(".mf").decode("utf-8-sig", "replace")):
+            self._checksums[_base_name(name)] = (re.sub("2?-", "", algorithm).lower(), digest.lower())
+        description = ovf.parse_ovf(self._small_file(".ovf"))
+        name, members = self._find_disk(description.disks)
+        chunks = (chunk for member in members for chunk in self._verified(member.name, self._chunks(member)))
+        for chunk in self._verified(name, chunks):
+            write(chunk)
+        return description
+
+    def _find_disk(self, disks: tuple[OvfDisk, ...]) -> tuple[str, list[tarfile.TarInfo]]:
+        """Return the members that make the disk, and the name of the whole if they are several."""
+        if any(disk.has_parent for disk in disks):
+            raise unsafe_image_error(formats.HAS_PARENT)
+        if len(disks) == 1 and (parts := self._parts(disks[0])):
+            return disks[0].name, parts
+        found = (self._named(disks[0].name) if len(disks) == 1 else []) or self._probable_disks()
+        if disks and not found:
+            raise unsafe_image_error(
+                f"the archive lacks the disk {disks[0].name[:100]!r} that its OVF names; export it again"
+            )
+        if any(self._format(member) == "vmdk-descriptor" for member in found):
+            raise unsafe_image_error(
+                f"the archive has a VMDK in several files; unpack it with tar, {formats.SPLIT_VMDK}"
+            )
+        if (count := max(len(found), len(disks))) != 1:
+            raise unsafe_image_error(
+                f"the archive has {count} disks instead of one; unpack it with tar, and upload each"
+            )
+        if disks and self._format(found[0]) == "raw":  # other formats have their own record of what they need
+            _require_size(disks[0], found)
+        return "", found
+
+    def _named(self, name: str) -> list[tarfile.TarInfo]:
+        names = (_base_name(name), _base_name(unquote(name)))
+        return [member for member in self._files if _base_name(member.name) in names]
+
+    def _parts(self, disk: OvfDisk) -> list[tarfile.TarInfo]:
+        """An OVA may have a large file in parts, whose names end in a number of nine digits."""
+        parts: list[tarfile.TarInfo] = []
+        while found := self._named(f"{disk.name}.{len(parts):09}"):
+            parts.append(found[0])
+        if parts:
+            _require_size(disk, parts)
+        return parts
+
+    def _probable_disks(self) -> list[tarfile.TarInfo]:
+        """Without an OVF, names and first bytes tell. A boot sector counts last, since a kernel also has one."""
+        kinds = [(member, self._format(member)) for member in self._files if not member.name.lower().endswith(".ovf")]
+        disks = [
+            member for member, kind in kinds if kind in formats.DISKS_WITH_HEADER or _DISK_NAME.search(member.name)
+        ]
+        return disks or [member for member, kind in kinds if kind in ("raw", "iso")]
+
+    def _format(self, member: tarfile.TarInfo) -> str:
+        return formats.detect_format(next(self._chunks(member, formats.HEAD_BYTES), b""))
+
+    def _small_file(self, suffix: str) -> bytes:
+        member = next((each for each in self._files if each.name.lower().endswith(suffix)), None)
+        if member is None or member.size > ovf.MAX_BYTES:
+            return b""
+        return b"".join(self._verified(member.name, self._chunks(member)))
+
+    def _chunks(self, member: tarfile.TarInfo, size: int = CHUNK_BYTES) -> Iterator[bytes]:
+        file = self._tar.extractfile(member)
+        while file is not None and (chunk := file.read(size)):
+            yield chunk
+
+    def _verified(self, name: str, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        """Yield the chunks of a file. At their end, raises Invalid if the manifest has another checksum for it."""
+        if (checksum := self._checksums.get(_base_name(name))) is None:
+            yield from chunks
+            return
+        digest = hashlib.new(checksum[0], usedforsecurity=False)
+        for chunk in chunks:
+            digest.update(chunk)
+            yield chunk
+        if digest.hexdigest() != checksum[1]:
+            raise unsafe_image_error(
+                f"the archive is damaged: {name[:100]!r} does not have the checksum that its manifest names; download "
+                "it again, or, if it was changed on purpose, unpack it with tar and upload the disk"
+            )
+
+
+def _require_size(disk: OvfDisk, members: list[tarfile.TarInfo]) -> None:
+    if (missing := disk.file_bytes - sum(member.size for member in members)) > 0:
+        raise unsafe_image_error(
+            f"the archive is incomplete: {missing:,} bytes of its disk are missing; export it again"
+        )

@@ -1,0 +1,64 @@
+"""The process ``girginosvm __read-image FILE PIPE KIND...``, which looks at an uploaded file once.
+
+FILE and PIPE are inherited descriptors. A file of one of the packed KINDs is unpacked into the pipe, so the agent
+decides how much is stored. The result is a ``Finding`` in JSON on the standard output.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from functools import partial
+from typing import IO, Any, Final
+
+import msgspec
+
+from girginosvm.core.errors import Invalid
+from girginosvm.hypervisor import sandbox
+from girginosvm.hypervisor.storage.image_files import archive, boot_records, compression, disk_headers, formats
+from girginosvm.hypervisor.storage.qcow2 import MAX_VIRTUAL, read_header
+
+_MEMORY_BYTES: Final = 512 << 20
+_IDLE_S: Final = 30  # processor time without any output
+
+
+def main(arguments: list[str]) -> int:
+    """Give up all rights, read the file, and return the exit code."""
+    sandbox.confine_own_process(_MEMORY_BYTES)
+    signal.setitimer(signal.ITIMER_PROF, _IDLE_S)
+    try:
+        with open(int(arguments[0]), "rb") as file, open(int(arguments[1]), "wb") as pipe:
+            finding = _look(file, pipe, arguments[2:])
+    except Invalid as error:
+        finding = {"refusal": error.detail}
+    except MemoryError:
+        finding = {"refusal": "the file needs too much memory to be read; convert it to qcow2, and upload that"}
+    sys.stdout.buffer.write(msgspec.json.encode(finding))
+    return 0
+
+
+def _look(file: IO[bytes], pipe: IO[bytes], packed_kinds: list[str]) -> dict[str, Any]:
+    """Return the fields of a ``Finding``."""
+    kind = formats.detect_format(file.read(formats.HEAD_BYTES))
+    file.seek(0)
+    if kind in formats.COMPRESSIONS and "compressed" in packed_kinds:
+        for chunk in compression.decompress(file, kind):
+            _write(pipe, chunk)
+        return {"kind": "compressed"}
+    if kind == "tar" and "tar" in packed_kinds:
+        ovf = archive.extract_disk(file, partial(_write, pipe))
+        capacity = next((disk.capacity_bytes for disk in ovf.disks if disk.capacity_bytes <= MAX_VIRTUAL), 0)
+        return {"kind": "tar", "disk_bytes": capacity, "firmware": ovf.firmware}
+    if kind == "qcow2":
+        header = read_header(file, file.seek(0, os.SEEK_END))
+        firmware = boot_records.needed_firmware(boot_records.Qcow2Content(file, header).read)
+        return {"kind": "qcow2", "disk_bytes": header.virtual_bytes, "firmware": firmware}
+    kind, disk_bytes = disk_headers.examine_disk(file, kind)
+    return {"kind": kind, "disk_bytes": disk_bytes}
+
+
+def _write(pipe: IO[bytes], chunk: bytes) -> None:
+    if chunk:
+        pipe.write(chunk)
+        signal.setitimer(signal.ITIMER_PROF, _IDLE_S)

@@ -148,10 +148,10 @@ def _find_vm_conflicts(db: Reader | Tx, vm: ImportedVm, lost_id: str, network_na
             conflicts.append(
                 f"VM {name} has the address {address} in network {network}, and so has VM {owner} of the cluster"
             )
-    for path in vm.disks:
-        row = db.one(
-            "SELECT name FROM vm_disk JOIN vm ON vm.id = vm_disk.vm WHERE path = ? AND node <> ?", (path, lost_id)
-        )
-        if row is not None:  # with shared storage it is the same file; that cannot be checked here
-            conflicts.append(f"VM {name} has the disk {path}, and so has VM {row['name']} of the cluster")
-    return conflicts
+    return conflicts + _find_disk_conflicts(db, vm, lost_id)
+
+
+@since(level=3, before=legacy.find_disk_conflicts)
+def _find_disk_conflicts(db: Reader | Tx, vm: ImportedVm, lost_id: str) -> list[str]:
+    """There are none: nodes share no storage, so the same path on two hosts names two files."""
+    return []

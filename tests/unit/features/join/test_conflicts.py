@@ -37,11 +37,15 @@ def adopted(engine: Engine) -> Engine:
     return engine
 
 
-def test_same_disk_outside_pools_is_conflict(adopted: Engine) -> None:
+@pytest.mark.parametrize(
+    ("level", "expected"), [(2, [f"VM web has the disk {DISK.path}, and so has VM shop of the cluster"]), (3, [])]
+)
+def test_same_path_on_another_host_is_conflict_only_at_old_levels(level: int, expected: list[str]) -> None:
+    engine = Engine(level=level)
+    engine.furnish()
+    engine.run(replace(import_vm(NODE), adopted=True, disks=(DISK,)), node=NODE)
     vm = ImportedVm(OTHER_VM_ID, "web", "default", disks=(DISK.path, "/srv/other.qcow2"))
-    assert conflicts(adopted, NodeInventory(vms=(vm,))) == [
-        f"VM web has the disk {DISK.path}, and so has VM shop of the cluster"
-    ]
+    assert conflicts(engine, NodeInventory(vms=(vm,))) == expected
 
 
 def test_vm_of_an_unreachable_node_is_conflict_for_a_host_with_another_name(adopted: Engine) -> None:

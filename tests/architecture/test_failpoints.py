@@ -66,6 +66,7 @@ REASONS = {
     "self._read_barrier": "asks the raft process for the newest index, and changes nothing",
     "self._client.read_barrier": "asks the raft process for the newest index, and changes nothing",
     "self._client.status": "asks the raft process for its status, and changes nothing",
+    "status": "asks the raft process for its status, and changes nothing",
     "self._membership.status": READS_DATABASE,
     "self._propose": PROPOSES,
     "self._execute": PROPOSES,

@@ -75,6 +75,7 @@ class LeaderContact:
 async def is_fully_connected(status: Callable[[], Awaitable[Status]]) -> bool:
     """Return whether the Raft process answers in time, and has all its connections."""
     try:
-        return has_all_connections(await asyncio.wait_for(status(), _STATUS_TIMEOUT_S))
+        async with asyncio.timeout(_STATUS_TIMEOUT_S):
+            return has_all_connections(await status())
     except (Problem, TimeoutError):
         return False

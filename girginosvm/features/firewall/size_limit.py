@@ -91,7 +91,7 @@ def require_room_in_group(tx: Tx, name: str, rules: tuple[FirewallRule, ...]) ->
     firewalls = tx.load(
         _NamedFirewall,
         "SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm "
-        "WHERE id IN (SELECT vm FROM security_group_use WHERE name = ?) ORDER BY name, id",
+        "WHERE id IN (SELECT vm FROM security_group_use WHERE name = ?) ORDER BY firewall.vm",
         (name,),
     )
     for firewall in firewalls:

@@ -161,11 +161,13 @@ CREATE TRIGGER pin_network_deleted AFTER DELETE ON network BEGIN
 END;
 CREATE TABLE network (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
-  bridge TEXT NOT NULL UNIQUE, cidr TEXT NOT NULL, gateway TEXT NOT NULL, range_start INTEGER NOT NULL,
-  range_end INTEGER NOT NULL, dns TEXT NOT NULL, mtu INTEGER NOT NULL, number INTEGER NOT NULL UNIQUE,
+  bridge TEXT NOT NULL, cidr TEXT NOT NULL, gateway TEXT NOT NULL, range_start INTEGER NOT NULL,
+  range_end INTEGER NOT NULL, dns TEXT NOT NULL, mtu INTEGER NOT NULL, number INTEGER NOT NULL,
   vlan INTEGER NOT NULL, addresses TEXT NOT NULL, cidr6 TEXT NOT NULL, gateway6 TEXT NOT NULL, slaac INTEGER NOT NULL,
   node TEXT NOT NULL, project TEXT NOT NULL, firewall TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX network_bridge ON network (bridge);
+CREATE INDEX network_number ON network (number);
 CREATE TABLE network_problem (
   network TEXT NOT NULL, node TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, node)
 ) STRICT, WITHOUT ROWID;

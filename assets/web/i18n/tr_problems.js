@@ -202,6 +202,7 @@ export default {
   "title.name-reserved": "Bu ad ayrılmış",
   "title.name-taken": "Projede bu adda bir sanal makine var",
   "title.netlink": "Sunucunun ağı yapılandırılamadı",
+  "title.network-ambiguous": "Bu köprüde birden çok ağ var",
   "title.network-exists": "Ağ ya da köprüsü zaten var",
   "title.network-in-use": "Ağa bağlı sanal makineler var",
   "title.network-invalid": "Ağın ayarları birbiriyle uyuşmuyor",

@@ -12,6 +12,7 @@ from girginosvm.core.parsing.text import fold_case
 from girginosvm.core.texts.phrases import phrase
 
 MAX_DEPTH: Final = 8
+_MAX_YAML_VALUES: Final = 50_000  # more addresses than fit into one command
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _YAML_NULL: Final = ("", "~", "null", "Null", "NULL")
 
@@ -69,12 +70,7 @@ def _json_entry(entry: Any, number: int, depth: int) -> Any:
 def _parse_yaml(text: str) -> Any:
     text = re.sub(r"(?m)^\t+", lambda tabs: "  " * len(tabs[0]), text.replace("\xa0", " "))
     try:
-        depth = 0
-        for event in yaml.parse(text, _LOADER):
-            depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
-            if depth > MAX_DEPTH or isinstance(event, yaml.AliasEvent):
-                raise _unsupported()
-            _reject_tag(event)
+        _check_yaml(text)
         root = yaml.compose(text, _LOADER)
     except yaml.MarkedYAMLError as error:
         place = phrase("line {line}: ", line=error.problem_mark.line + 1) if error.problem_mark else ""
@@ -84,6 +80,20 @@ def _parse_yaml(text: str) -> Any:
     except (yaml.YAMLError, UnicodeError) as error:
         raise ValueError(phrase("it is neither JSON nor YAML: it has control characters")) from error
     return None if root is None else _from_yaml(root)
+
+
+def _check_yaml(text: str) -> None:
+    """Check the structure before a tree is built, which needs some 300 bytes for each value."""
+    depth = 0
+    for count, event in enumerate(yaml.parse(text, _LOADER)):
+        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
+        if depth > MAX_DEPTH or isinstance(event, yaml.AliasEvent):
+            raise _unsupported()
+        if count > _MAX_YAML_VALUES:
+            raise ValueError(
+                phrase("too many values; at most {max_values} are allowed", max_values=f"{_MAX_YAML_VALUES:,}")
+            )
+        _reject_tag(event)
 
 
 def _reject_tag(event: Any) -> None:

@@ -52,7 +52,7 @@ class ArpGuardReconciler:
                 pin.bridge,
                 pin.address,
                 tuple(pin.macs.split()),
-                tuple(nic.tap for nic in nics if nic.network.id == pin.network),
+                tuple(nic.tap for nic in nics if nic.network.bridge == pin.bridge),
             )
             for pin in stored
         ]

@@ -24,4 +24,15 @@ END;
 """,
         level=2,
     ),
+    # The table of networks is created anew at level 3, which removes its triggers.
+    SchemaChange(
+        2,
+        """
+DROP TRIGGER IF EXISTS pin_network_deleted;
+CREATE TRIGGER pin_network_deleted AFTER DELETE ON network BEGIN
+  DELETE FROM pin WHERE network = old.id;
+END;
+""",
+        level=3,
+    ),
 )

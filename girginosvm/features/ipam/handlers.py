@@ -35,7 +35,7 @@ _TIMEOUT_S: Final = 25
 async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Actor) -> SeenAddresses:
     """Return the addresses that guest agents and bridges of this host report, except those that match a lease."""
     networks = [network for network in await context.read(all_networks) if request.network in ("", network.id)]
-    by_bridge = {network.bridge: network for network in networks if network.node in ("", context.node)}
+    networks = [network for network in networks if network.node in ("", context.node)]
     domains = await context.host.domains.observe()
     questions, scans = asyncio.Semaphore(_CONCURRENT_QUESTIONS), asyncio.Semaphore(_CONCURRENT_SCANS)
     names = {nic.mac: domain.name[:63] for domain in domains for nic in domain.nics}
@@ -49,9 +49,11 @@ async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Act
         with contextlib.suppress(HostError, TimeoutError):  # a guest need not answer
             async with asyncio.timeout(_GUESTS_TIMEOUT_S), questions:
                 reported = await context.host.domains.guest_addresses(domain.id)
-                for nic in (nic for nic in domain.nics if nic.bridge in by_bridge):
+                for nic, network in (
+                    (nic, each) for nic in domain.nics for each in networks if each.bridge == nic.bridge
+                ):
                     for address in reported.get(nic.mac, ())[:_MAX_PER_INTERFACE]:
-                        add(by_bridge[nic.bridge], address, nic.mac)
+                        add(network, address, nic.mac)
 
     async def scan(network: Network) -> None:
         numbers = range(network.range_start, network.range_end + 1)[:_MAX_SCANNED]
@@ -64,9 +66,7 @@ async def list_seen(context: NodeContext, request: ListSeenAddresses, actor: Act
                 add(network, address, mac)
 
     # One node scans a network that all share. Each scans those that exist only on its host.
-    scanned = [
-        network for network in by_bridge.values() if network.cidr and network.kind != "vpc" and not network.addresses
-    ]
+    scanned = [network for network in networks if network.cidr and network.kind != "vpc" and not network.addresses]
     await asyncio.gather(
         *(ask_guest(domain) for domain in domains if domain.agent_connected),
         *(scan(network) for network in scanned if request.scans or network.node or network.kind != "bridge"),

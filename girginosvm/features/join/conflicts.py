@@ -14,7 +14,8 @@ from girginosvm.features.membership.responses import ImportedNetwork, ImportedPo
 from girginosvm.features.membership.service import abandoned_join, lost_node_named
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.overlaps import find_import_conflict
-from girginosvm.features.network.records import AddressSpace, Network, network_named, network_on_bridge
+from girginosvm.features.network.records import AddressSpace, Network, network_named, networks_on_bridge
+from girginosvm.features.network.shared_bridges import find_sharing_obstacle
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -98,11 +99,14 @@ def _find_network_conflict(db: Reader | Tx, network: ImportedNetwork, inventory:
     cluster_name = cluster_network_name(db, network.name, network.kind, network.bridge, network.cidr)
     existing = network_named(db, cluster_name)
     if existing is None:
-        bridge_owner = network_on_bridge(db, network.bridge)
-        if bridge_owner:
-            owner = f"{bridge_owner.name} ({bridge_owner.cidr or 'without addresses'})"
+        # The inventory has no MTU, so only networks that come together can be on one bridge.
+        if owners := networks_on_bridge(db, network.bridge):
+            owner = f"{owners[0].name} ({owners[0].cidr or 'without addresses'})"
             return f"network {network.name} uses bridge {network.bridge}, and so does the cluster's network {owner}"
         earlier = inventory.networks[: inventory.networks.index(network)]
+        for sibling in (_address_space(each) for each in earlier if each.bridge == network.bridge):
+            if obstacle := find_sharing_obstacle(db, _address_space(network), sibling):
+                return f"network {network.name} cannot be taken over: {obstacle}"
         reason = find_import_conflict(db, _address_space(network), tuple(map(_address_space, earlier)))
         return f"network {network.name} cannot be taken over: {reason}" if reason else ""
     in_cluster, on_node = _describe(existing), _describe(network)

@@ -8,22 +8,22 @@ from typing import Any, Final
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network.records import Network, NetworkDefinition
+from girginosvm.features.network import shared_bridges
+from girginosvm.features.network.records import NetworkDefinition, network_named, networks_on_bridge
 from girginosvm.state.tx import Tx
 
 _MAX_NETWORKS: Final = 65535
 
 
 def require_free_names(tx: Tx, definition: NetworkDefinition) -> None:
-    """Raise Conflict ``network-exists`` if another network has the name or the bridge."""
-    existing = tx.load_one(
-        Network, "SELECT * FROM network WHERE name = ? OR bridge = ? ORDER BY id", (definition.name, definition.bridge)
-    )
-    if existing is not None:
-        raise Conflict(
-            "network-exists",
-            phrase("network {name} already exists, on bridge {bridge}", name=existing.name, bridge=existing.bridge),
-        )
+    """Raise Conflict ``network-exists`` if another network has the name, or has the bridge and cannot share it."""
+    named = network_named(tx, definition.name)
+    for other in [named] if named else networks_on_bridge(tx, definition.bridge):
+        detail = phrase("network {name} already exists, on bridge {bridge}", name=other.name, bridge=other.bridge)
+        if named:
+            raise Conflict("network-exists", detail)
+        if obstacle := shared_bridges.find_sharing_obstacle(tx, definition, other):
+            raise Conflict("network-exists", detail, hint=obstacle)
 
 
 def free_number(tx: Tx) -> int:
@@ -42,7 +42,9 @@ def free_number(tx: Tx) -> int:
 
 
 def insert_network(tx: Tx, *, name: str, bridge: str, **columns: Any) -> str:
-    """Insert the row of a network, log that, and return its ID."""
+    """Insert the row of a network, log that, and return its ID. All networks on one bridge get the same number."""
+    if others := networks_on_bridge(tx, bridge):
+        columns["number"] = others[0].number
     network = tx.new_id()
     tx.insert("network", id=network, created_index=tx.index, name=name, bridge=bridge, **columns)
     tx.event("network.added", "network", network, event_text("network.added", name=name, bridge=bridge))

@@ -48,6 +48,7 @@ async def read_networks(context: NodeContext, command: ImportNetworks, actor: Ac
     bridges = () if context.settings.witness else await context.host.bridges.observe()
     node_ids = await context.read(lambda reader: reader.mapping("SELECT name, id FROM node ORDER BY id"))
     host_bridges = {bridge.name for bridge in bridges if not bridge.managed}
+    host_bridges |= {network.bridge for network in await context.read(all_networks) if network.kind == "bridge"}
     commands = await asyncio.to_thread(parse_networks, command.document, host_bridges, node_ids)
     checked = [await check_network(context, network, actor) for network in commands]
     return ImportNetworks(document=msgspec.json.encode(checked).decode())

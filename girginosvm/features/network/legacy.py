@@ -1,4 +1,4 @@
-"""Keeps what networks did differently at feature level 1, so that old log entries give the same rows."""
+"""Keeps what networks did differently at earlier feature levels, so that old log entries give the same rows."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import creation, definition
 from girginosvm.features.network.definition import invalid
@@ -70,6 +71,11 @@ def _address_range(command: AddNetwork) -> tuple[int, int]:
 def find_import_conflict(db: Database, network: AddressSpace, others: tuple[AddressSpace, ...]) -> str:
     """Find no conflict: the networks of a joining node could overlap anything."""
     return ""
+
+
+def find_sharing_obstacle(db: Database, network: AddressSpace, other: AddressSpace) -> Message | str:
+    """Refuse every second network on a bridge, as feature levels 1 and 2 do."""
+    return phrase("a bridge can have several networks only after all nodes were upgraded")
 
 
 def nodes_without(db: Database, networks: Iterable[str]) -> dict[str, tuple[str, PlacementMessage]]:

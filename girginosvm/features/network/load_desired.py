@@ -22,7 +22,7 @@ _PROBLEM_REPORTS_LEVEL: Final = 2
 class DesiredNetworks(msgspec.Struct, frozen=True):
     """What a node has to set up.
 
-    ``networks`` has the network of each bridge. ``reported_problems`` has the problems that this node has reported, by
+    ``networks`` has the bridge of each network. ``reported_problems`` has the problems that this node has reported, by
     network; it is None below the feature level that has these reports. ``taps`` are those of this node's VMs, without
     VMs that are still moving here.
     """
@@ -51,6 +51,8 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
     if any(network.kind == "vpc" for network in networks):
         needed = {nic.network.id for nic in expected_interfaces(reader, context.node)}.union(reported or ())
         networks = [network for network in networks if network.kind != "vpc" or network.id in needed]
+    bridges = {network.id: network.bridge for network in networks}
+    networks = list({network.bridge: network for network in networks}.values())  # those on one bridge need the same
     addresses = _node_addresses(reader) | {context.node: ""}
     specs = [
         msgspec.structs.replace(spec, endpoints=_endpoints(reader, network, addresses))
@@ -61,9 +63,7 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
     routing = msgspec.structs.replace(empty_routing(reader, context), networks=tuple(specs), forwarded=forwarded)
     nics = interfaces(reader, "vm.node = ?", context.node)
     taps = tuple(TapSpec(nic.tap, nic.mac, nic.network.bridge, nic.network.mtu) for nic in nics)
-    return DesiredNetworks(
-        tuple(map(bridge_spec, networks)), routing, {network.bridge: network.id for network in networks}, reported, taps
-    )
+    return DesiredNetworks(tuple(map(bridge_spec, networks)), routing, bridges, reported, taps)
 
 
 def empty_routing(reader: Reader, context: NodeContext) -> RoutingSpec:

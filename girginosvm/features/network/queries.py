@@ -6,7 +6,7 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import records, service
@@ -98,10 +98,14 @@ def list_networks(reader: Reader, request: ListQuery, where: str = "") -> Networ
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Find a network by id, name or bridge. The manual names networks by their bridge."""
-    sql = "SELECT id FROM network WHERE id = ? OR name = ? OR bridge = ? ORDER BY name <> ?, id"
-    network: str | None = reader.value(sql, (text, text, text, text))
-    return network
+    """Find a network by id, name or bridge. Raises Conflict ``network-ambiguous`` for a bridge with several."""
+    network: str | None = reader.value("SELECT id FROM network WHERE ?1 IN (id, name) ORDER BY name <> ?1, id", (text,))
+    found = [] if network else records.networks_on_bridge(reader, text)
+    if len(found) > 1:
+        names = ", ".join(each.name for each in found[:10])
+        detail = phrase("bridge {bridge} has several networks; use the name: {names}", bridge=text, names=names)
+        raise Conflict("network-ambiguous", detail)
+    return found[0].id if found else network
 
 
 @action("GET /v1/networks", cli="net list", permission="network.read", summary="List networks", response=Networks)

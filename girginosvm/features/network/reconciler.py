@@ -124,7 +124,7 @@ class NetworkReconciler:
         self._host_bridges = {
             name: at_ms
             for name, at_ms in seen.items()
-            if name in desired.networks and now_ms < at_ms + _HOST_BRIDGE_WAIT_MS
+            if name in desired.networks.values() and now_ms < at_ms + _HOST_BRIDGE_WAIT_MS
         }
         return {
             name: f"bridge {name} of the host has disappeared; start it again with the host's network configuration"
@@ -135,7 +135,7 @@ class NetworkReconciler:
         """Report the problems that have changed."""
         if desired.reported_problems is None:
             return
-        for bridge, network in desired.networks.items():
+        for network, bridge in desired.networks.items():
             problem = problems.get(bridge, "")[:500]
             if problem != desired.reported_problems.get(network, ""):
                 with queue.isolate(f"bridge {bridge}"):

@@ -18,24 +18,24 @@ class AddressSpace(Record, frozen=True, kw_only=True):
     addresses: str = ""  # single IPv4 addresses, separated by spaces; ``cidr`` then holds only the first
     cidr6: str = ""
     vlan: int = 0
+    bridge: str
+    mtu: int = 1500
 
 
 class NetworkDefinition(AddressSpace, frozen=True, kw_only=True):
     """All that a user has chosen for a network. Feature level 1 does not have the columns with a default."""
 
     kind: Literal["bridge", "nat", "routed", "vpc"]
-    bridge: str
     gateway: str
     range_start: int
     range_end: int
     dns: str  # a list in JSON
-    mtu: int
     gateway6: str = ""
     slaac: bool = False
     node: str = ""  # the only node that has it, if any
     project: str = ""  # the only project that may use it, if any
     firewall: str = "open"  # the preset of new VMs
-    number: int = 0  # names the network in the kernel; it is chosen when the network is stored
+    number: int = 0  # names its bridge in the kernel; it is chosen when the network is stored
 
 
 class Network(NetworkDefinition, frozen=True, kw_only=True):
@@ -80,9 +80,9 @@ def network_named(db: Database, name: str) -> Network | None:
     return db.load_one(Network, "SELECT * FROM network WHERE name = ?", (name,))
 
 
-def network_on_bridge(db: Database, bridge: str) -> Network | None:
-    """Return the network that uses this bridge, or None."""
-    return db.load_one(Network, "SELECT * FROM network WHERE bridge = ?", (bridge,))
+def networks_on_bridge(db: Database, bridge: str) -> list[Network]:
+    """Return the networks that use this bridge, the oldest first."""
+    return db.load(Network, "SELECT * FROM network WHERE bridge = ? ORDER BY created_index, id", (bridge,))
 
 
 def all_networks(db: Database) -> list[Network]:

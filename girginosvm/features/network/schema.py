@@ -94,4 +94,28 @@ END;
 """,
         level=2,
     ),
+    # Several networks can be on one bridge. They then have the same ``number``.
+    SchemaChange(
+        6,
+        """
+CREATE TABLE network_before AS SELECT * FROM network;
+DROP TABLE network;
+CREATE TABLE network (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  bridge TEXT NOT NULL, cidr TEXT NOT NULL, gateway TEXT NOT NULL, range_start INTEGER NOT NULL,
+  range_end INTEGER NOT NULL, dns TEXT NOT NULL, mtu INTEGER NOT NULL, number INTEGER NOT NULL,
+  vlan INTEGER NOT NULL, addresses TEXT NOT NULL, cidr6 TEXT NOT NULL, gateway6 TEXT NOT NULL, slaac INTEGER NOT NULL,
+  node TEXT NOT NULL, project TEXT NOT NULL, firewall TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+INSERT INTO network SELECT * FROM network_before ORDER BY id;
+DROP TABLE network_before;
+CREATE INDEX network_bridge ON network (bridge);
+CREATE INDEX network_number ON network (number);
+CREATE TRIGGER network_gone AFTER DELETE ON network BEGIN
+  DELETE FROM network_problem WHERE network = old.id;
+  DELETE FROM reservation WHERE network = old.id;
+END;
+""",
+        level=3,
+    ),
 )

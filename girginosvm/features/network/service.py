@@ -21,7 +21,7 @@ from girginosvm.features.network.records import (
     find_network,
     get_network,
     interfaces,
-    network_on_bridge,
+    networks_on_bridge,
 )
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.state.reader import Reader
@@ -132,8 +132,8 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
     Raises Conflict ``address-taken`` when another VM has the address by now, and ``bridge-unknown`` when the bridge has
     no network, so that there would be no anti-spoofing filter.
     """
-    network = network_on_bridge(tx, bridge)
-    if network is None:
+    networks = networks_on_bridge(tx, bridge)
+    if not networks:
         raise Conflict(
             "bridge-unknown",
             phrase(
@@ -145,6 +145,7 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
                 "create the network first: girginosvm net pool add NAME --bridge {bridge} --cidr NETWORK", bridge=bridge
             ),
         )
+    network = max(networks, key=lambda each: sum(_contains(each, text) for text in addresses))
     text = address = next((text for text in addresses if ":" not in text), "")
     reservations.release_device(tx, network.id, mac)  # `ipam sync` may have reserved it for this very VM
     assign_ipv6(tx, network, vm=vm, nic=nic, mac=mac, requested=next((text for text in addresses if ":" in text), ""))
@@ -152,6 +153,14 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
         number = _check_existing_address(tx, network, address, node) if address else _lowest_free_address(tx, network)
         text = _insert_lease(tx, network.id, number, vm=vm, nic=nic, mac=mac)
     return Lease(network.id, bridge, mac, text, network.mtu)
+
+
+def _contains(network: Network, address: str) -> bool:
+    """Return whether a network has this address or /64. No network has any other text."""
+    try:
+        return any(ipaddress.ip_interface(address).ip in ipaddress.ip_network(prefix) for prefix in prefixes(network))
+    except ValueError:
+        return False
 
 
 def import_lease(tx: Tx, network: str, address: str, *, vm: str, node: str, nic: int, mac: str) -> None:

@@ -12,6 +12,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.host.host_types import ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.features.firewall.reconciler import FirewallReconciler
+from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.vm.adoption import AdoptVm
 from girginosvm.features.vm.commands import DestroyVm
@@ -180,6 +181,17 @@ def test_adoption_is_refused_without_a_network_for_its_bridge(engine: Engine, ni
         engine.run(AdoptVm(vm=VM, name="web"))
     assert caught.value.code == code
     assert engine.rows("SELECT 1 FROM vm UNION SELECT 1 FROM lease") == []
+
+
+def test_adopted_vm_gets_the_subnet_of_its_address_on_a_shared_bridge(engine: Engine) -> None:
+    create_cluster(engine)
+    networks = [
+        engine.run(AddNetwork(name=f"net{n}", bridge="br0", cidr=f"10.{n}.0.0/24"))["network"] for n in range(3)
+    ]
+    nic = msgspec.structs.replace(NIC, bridge="br0", addresses=("10.1.0.7",))
+    engine.run(ReportUnmanagedVms(node=NODE, domains=(domain(nics=(nic,)),)))
+    engine.run(AdoptVm(vm=VM, name="web"))
+    assert engine.rows("SELECT network, text FROM lease") == [{"network": networks[1], "text": "10.1.0.7"}]
 
 
 def test_unknown_address_becomes_the_next_free_one(engine: Engine) -> None:

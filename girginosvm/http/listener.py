@@ -16,10 +16,10 @@ import socket
 import ssl
 from asyncio import sslproto
 from collections import Counter
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from aiohttp import web, web_response
 
@@ -49,6 +49,7 @@ _ACCEPT_RETRY_S: Final = 0.2
 
 
 GetTlsContext = Callable[[bytes], ssl.SSLContext]
+_Serve = Callable[[socket.socket, Any], None]  # gets a new connection and the address of its client
 
 
 def _limit_tls_buffers() -> None:
@@ -196,9 +197,8 @@ class HttpListener:
             lingering_time=2.0,
             shutdown_timeout=3.0,
         )
-        self._servers: list[asyncio.Server] = []
-        self._sockets: dict[int, tuple[socket.socket, asyncio.Task[None]]] = {}  # by port
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._sockets: dict[int | Path, socket.socket] = {}  # the listening ones, by port or path
+        self._starting: dict[asyncio.Task[None], _LimitedProtocol] = {}  # accepted, and not handed to aiohttp yet
 
     async def listen_tls(self, host: str, port: int, get_context: GetTlsContext) -> int:
         """Listen with TLS and return the port (``port`` 0 chooses one). Raises OSError if it is in use.
@@ -216,36 +216,40 @@ class HttpListener:
         create_protocol = await self._protocol_factory()
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         listener = socket.create_server((host, port), family=family, backlog=_BACKLOG)
-        listener.setblocking(False)
         bound_port = int(listener.getsockname()[1])
-        self._sockets[bound_port] = (listener, self._spawn(self._accept(listener, get_context, create_protocol)))
+        self._sockets[bound_port] = listener
+        self._start_accepting(listener, partial(self._serve_tcp, get_context, create_protocol))
         return bound_port
 
-    def close_port(self, port: int) -> None:
+    def close_port(self, port: int | Path) -> None:
         """Stop accepting connections at ``port``. Open connections continue."""
-        listener, task = self._sockets.pop(port)
-        task.cancel()
+        listener = self._sockets.pop(port)
+        asyncio.get_running_loop().remove_reader(listener)
         listener.close()
 
     async def listen_unix(self, path: Path) -> None:
         """Listen on a socket file that only its owner can open. A file left by a crash is replaced."""
         create_protocol = await self._protocol_factory()
 
-        def create_limited() -> _LimitedProtocol:
-            return _LimitedProtocol(create_protocol(), self._header_timeout_s, lambda *_: None, lambda _: None)
+        def serve(connection: socket.socket, _: Any) -> None:
+            protocol = _LimitedProtocol(create_protocol(), self._header_timeout_s, lambda *_: None, lambda _: None)
+            self._start_connection(connection, None, protocol)
 
-        self._servers.append(
-            await asyncio.get_running_loop().create_unix_server(create_limited, sock=_bind_unix_socket(path))
-        )
+        self._sockets[path] = listener = _bind_unix_socket(path)
+        listener.listen(_BACKLOG)
+        self._start_accepting(listener, serve)
 
     async def close(self) -> None:
-        """Stop listening, give open requests 3 s, then close all connections."""
-        for task in self._tasks:
+        """Stop listening, give open requests 3 s, then close all connections.
+
+        That includes those that were accepted a moment ago. The agent may restart inside its process, and their clients
+        would wait until the garbage collector closes them.
+        """
+        for port in list(self._sockets):
+            self.close_port(port)
+        for task, protocol in self._starting.items():
+            protocol.abort()
             task.cancel()
-        for server in self._servers:
-            server.close()
-        for listener, _ in self._sockets.values():
-            listener.close()
         await self._runner.cleanup()
 
     async def _protocol_factory(self) -> Callable[[], asyncio.Protocol]:
@@ -254,40 +258,55 @@ class HttpListener:
         assert self._runner.server is not None
         return self._runner.server
 
-    def _spawn(self, coroutine: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        task = asyncio.get_running_loop().create_task(coroutine)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+    def _start_accepting(self, listener: socket.socket, serve: _Serve) -> None:
+        """Accept in a callback. The servers of asyncio and ``sock_accept`` can drop a connection when they end."""
+        if listener.fileno() >= 0:
+            listener.setblocking(False)
+            asyncio.get_running_loop().add_reader(listener, self._accept, listener, serve)
 
-    async def _accept(
+    def _accept(self, listener: socket.socket, serve: _Serve) -> None:
+        for _ in range(_BACKLOG):
+            try:
+                connection, peer = listener.accept()
+            except BlockingIOError:
+                return
+            except OSError:  # out of file descriptors or memory, or the client has disconnected (accept(2))
+                loop = asyncio.get_running_loop()
+                loop.remove_reader(listener)
+                loop.call_later(_ACCEPT_RETRY_S, self._start_accepting, listener, serve)
+                return
+            connection.setblocking(False)
+            serve(connection, peer)
+
+    def _serve_tcp(
         self,
-        listener: socket.socket,
         get_context: GetTlsContext | None,
         create_protocol: Callable[[], asyncio.Protocol],
+        connection: socket.socket,
+        peer: Any,
     ) -> None:
-        loop = asyncio.get_running_loop()
-        while True:
-            try:
-                connection, peer = await loop.sock_accept(listener)
-            except OSError:  # out of file descriptors or memory, or the client has disconnected (accept(2))
-                await asyncio.sleep(_ACCEPT_RETRY_S)
-                continue
-            address = _address_key(peer[0])
-            if not self._make_room(address):
-                connection.close()
-                continue
-            self._count(address, 1)
-            protocol = _LimitedProtocol(
-                create_protocol(), self._header_timeout_s, self._mark_active, partial(self._release, address)
-            )
-            self._pending[protocol] = address
-            protocol.start_handshake(connection)
-            self._spawn(
-                self._handshake(connection, get_context, protocol)
-                if get_context is not None
-                else self._accept_unencrypted(connection, protocol)
-            )
+        address = _address_key(peer[0])
+        if not self._make_room(address):
+            connection.close()
+            return
+        self._count(address, 1)
+        protocol = _LimitedProtocol(
+            create_protocol(), self._header_timeout_s, self._mark_active, partial(self._release, address)
+        )
+        self._pending[protocol] = address
+        self._start_connection(connection, get_context, protocol)
+
+    def _start_connection(
+        self, connection: socket.socket, get_context: GetTlsContext | None, protocol: _LimitedProtocol
+    ) -> None:
+        protocol.start_handshake(connection)
+        task = asyncio.get_running_loop().create_task(
+            self._handshake(connection, get_context, protocol)
+            if get_context is not None
+            else self._accept_unencrypted(connection, protocol)
+        )
+        self._starting[task] = protocol
+        task.add_done_callback(self._starting.pop)
 
     async def _accept_unencrypted(self, connection: socket.socket, protocol: _LimitedProtocol) -> None:
         try:

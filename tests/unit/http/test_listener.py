@@ -1,7 +1,10 @@
 """TLS, and the limits for headers, time and connections."""
 
 import asyncio
+import contextlib
+import gc
 import os
+import select
 import socket
 import ssl
 from asyncio import sslproto
@@ -9,7 +12,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from aiohttp import web
 
+from girginosvm.http.listener import HttpListener
 from tests.support.sample_server import SampleServer
 
 
@@ -197,3 +202,29 @@ async def test_idle_connection_uses_little_memory(tmp_path):
 def test_asyncio_uses_the_tls_buffer_setting():
     """The setting is private: Python may drop it, and memory use would grow without an error."""
     assert "max_size" in sslproto.SSLProtocol.__init__.__code__.co_names
+
+
+@pytest.mark.parametrize("family", [socket.AF_UNIX, socket.AF_INET])
+@pytest.mark.parametrize("turns", range(7))
+def test_client_that_connects_just_before_the_end_is_not_left_waiting(family: int, turns: int, tmp_path: Path):
+    """After a join the agent restarts inside its process, so the kernel closes nothing for it.
+
+    ``turns`` of the event loop lie between the client's request and the end of the listener.
+    """
+
+    async def connect_and_close() -> None:
+        listener = HttpListener(web.Application())
+        port = await listener.listen_unencrypted("127.0.0.1", 0)
+        await listener.listen_unix(tmp_path / "socket")
+        await asyncio.sleep(0)
+        client.connect(str(tmp_path / "socket") if family == socket.AF_UNIX else ("127.0.0.1", port))
+        client.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await listener.close()
+
+    with socket.socket(family) as client, contextlib.ExitStack() as stack:
+        gc.disable()  # the agent collects garbage rarely
+        stack.callback(gc.enable)
+        asyncio.run(connect_and_close())
+        assert select.select([client], [], [], 2)[0], "neither an answer nor the end of the connection"

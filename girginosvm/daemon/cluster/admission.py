@@ -62,7 +62,7 @@ class AdmissionHandler:
         """Create a join token and show it, once."""
         addresses = await self._get_addresses()
         token = encode_token(
-            self._random_source.random_bytes(SECRET_BYTES), tls.fingerprint(self._certificates.ca_file.read_bytes())
+            self._random_source.random_bytes(SECRET_BYTES), tls.fingerprint(self._certificates.announced_cas().encode())
         )
         token_hash = hash_token(token)
         outcome = await self._propose(
@@ -111,10 +111,7 @@ class AdmissionHandler:
         rows, conflicts = await self._query_database(find_conflicts)
         if not request.request or conflicts:
             return Result(value=responses.JoinAnswer(cluster=addresses.cluster, nodes=len(rows), conflicts=conflicts))
-        hosts = (address.rpartition(":")[0].strip("[]") for address in (request.address, request.api))
-        certificate = self._certificates.sign_csr(
-            request.request.encode(), [request.name, *hosts], member_uri(addresses.cluster, request.member)
-        )
+        self._sign(request, addresses.cluster)  # a malformed request must not use up the token
         outcome = await self._propose(
             AdmitMember(
                 token_hash=token_hash,
@@ -131,6 +128,8 @@ class AdmissionHandler:
         )
         # Check the expiry once more by the time of that log entry: this node's own clock may be hours off.
         await self._query_database(lambda reader: service.check_token_still_valid(reader, token_hash))
+        # A CA rotation may have ended meanwhile. From now on it waits for the new member.
+        certificate = self._sign(request, addresses.cluster)
         ca_certificate, ca_key = self._certificates.ca_keypair()
         voters = create_cluster_view(await self._client.status()).voters
         value = responses.JoinAnswer(
@@ -144,3 +143,8 @@ class AdmissionHandler:
         )
         self._log.info("membership.admitted", member=request.member, name=request.name, address=request.address)
         return Result(value=value, index=outcome.index, status=200)
+
+    def _sign(self, request: requests.RequestJoin, cluster: str) -> bytes:
+        hosts = (address.rpartition(":")[0].strip("[]") for address in (request.address, request.api))
+        uri = member_uri(cluster, request.member)
+        return self._certificates.sign_csr(request.request.encode(), [request.name, *hosts], uri)

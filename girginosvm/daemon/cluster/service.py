@@ -192,7 +192,7 @@ class MembershipService:
             case requests.RequestJoin():
                 return await self._admission_handler.admit(request, caller)
             case requests.ShowCa():
-                return Result(value={"certificate": self._certificates.ca_file.read_text()})
+                return Result(value={"certificate": self._certificates.announced_cas()})
             case requests.CheckMembership():
                 return Result(value=await self._query_database(lambda reader: member_state(reader, request.member)))
         if caller.actor is None:

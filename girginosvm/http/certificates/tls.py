@@ -46,6 +46,7 @@ class CertificateStore:
         self._uri = uri
         self.ca_file = directory / "ca.crt"
         self._lock = threading.RLock()
+        self._served_ca = ""
 
     def ensure_certificate(self, names: Iterable[str], *, now: datetime | None = None) -> bool:
         """Create missing files, and renew the server certificate after 60 days or if ``names`` have changed.
@@ -81,8 +82,18 @@ class CertificateStore:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.set_alpn_protocols([client_hello.HTTP_PROTOCOL])
         context.verify_mode = ssl.CERT_OPTIONAL if request_client_certificate else ssl.CERT_NONE
-        self.reload(context)
+        with self._lock:
+            self.reload(context)
+            self._served_ca = self.issuing_ca().decode()
         return context
+
+    def announced_cas(self) -> str:
+        """Return the trusted CAs (PEM), first the one that has signed the certificate of the newest server context.
+
+        A node that joins trusts only the first. A new CA is on the disk before the server has a certificate of it.
+        """
+        with self._lock:
+            return self._served_ca + self.ca_file.read_text().replace(self._served_ca, "")
 
     def client_context(self) -> ssl.SSLContext:
         """Return a context for requests to other nodes, with this node's certificate.

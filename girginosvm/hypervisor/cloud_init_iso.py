@@ -6,6 +6,7 @@ import asyncio
 import io
 import os
 import re
+from email.message import Message
 from email.mime.multipart import MIMEMultipart
 from email.mime.text import MIMEText
 from pathlib import Path
@@ -18,7 +19,7 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.host.host_types import SeedSpec
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.system.durable_files import fsync_path, write_file
-from girginosvm.hypervisor import file_ownership
+from girginosvm.hypervisor import boot_hooks, file_ownership
 
 _SAFE_WORD: Final = re.compile(r"[a-z][a-z0-9-]*")
 _YAML_WORDS: Final = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
@@ -76,6 +77,7 @@ def seed_files(spec: SeedSpec) -> dict[str, bytes]:
         # One setting on each line, since small guests have no YAML parser.
         "meta-data": "".join(f"{name}: {_scalar(value)}\n" for name, value in meta.items()).encode(),
         "user-data": _user_data(spec).encode(),
+        "vendor-data": boot_hooks.vendor_hook(spec).encode(),
     }
     if spec.network_config:
         files["network-config"] = spec.network_config.encode()
@@ -89,41 +91,56 @@ def _scalar(text: str) -> str:
 
 
 def _user_data(spec: SeedSpec) -> str:
-    if spec.network_only:  # that is no module; these two let the file system follow a larger disk
-        modules: dict[str, object] = {"cloud_config_modules": [], "cloud_final_modules": []}
-        return _cloud_config({"cloud_init_modules": ["growpart", "resizefs"], **modules})
     config: dict[str, object] = {"hostname": spec.hostname, "preserve_hostname": False}
     if spec.ssh_keys:
         config["ssh_authorized_keys"] = list(spec.ssh_keys)
-    if not spec.user_data:
-        return _cloud_config(config)
+    text = _normalize(spec.user_data)
+    if not spec.network_only:
+        if not text:
+            return _cloud_config(config)
+        if text.startswith("#!") and not spec.ssh_keys:
+            return text
+    parts = _merged_parts(spec, text, config) if text else [MIMEText(_cloud_config(config), "cloud-config", "utf-8")]
+    if spec.network_only:  # not in the vendor-data, which user-data can turn off
+        parts.insert(0, MIMEText(boot_hooks.network_reset_hook(spec.machine), "cloud-boothook", "utf-8"))
+    boundary = "==girginosvm=="
+    while boundary in text:  # the text was made by this function before
+        boundary += "="
+    return MIMEMultipart(boundary=boundary, _subparts=parts).as_string()
+
+
+def _normalize(text: str) -> str:
+    if not text:
+        return ""
     from girginosvm.hypervisor import user_data  # slow to import, and most VMs have none
+
+    return user_data.normalize(text)
+
+
+def _merged_parts(spec: SeedSpec, text: str, config: dict[str, object]) -> list[Message]:
+    """Return the user's ``text`` and our ``config`` as parts of a MIME message, in which each keeps its meaning.
+
+    Our part comes second and says how it is merged: the user's settings win, and the SSH keys of both parts are used.
+    By default cloud-init would replace the first part's keys."""
+    from girginosvm.hypervisor import user_data
     from girginosvm.hypervisor.cloud_config import settings_for_keys
 
-    text = user_data.normalize(spec.user_data)
-    if not text:
-        return _cloud_config(config)
-    if text.startswith("#!") and not spec.ssh_keys:
-        return text
-    # In a MIME message each part keeps its meaning. Our part comes second and says how it is merged: the operator's
-    # settings win, and the SSH keys of both parts are used. By default cloud-init would replace the first part's keys.
     own = MIMEText(_cloud_config(config), "cloud-config", "utf-8")
     own["Merge-Type"] = "dict(no_replace,recurse_list)+list(append)+str()"
     parts = [user_data.to_mime_part(text), own]
-    replaced = settings_for_keys(user_data.parse_config(text), spec.ssh_keys)
+    settings = user_data.parse_config(text)
+    replaced = settings_for_keys(settings, spec.ssh_keys)
     if not spec.ssh_keys:  # no user needs one; but keys written as one text are still replaced by a list
         replaced.pop("users", None)
+    if spec.is_clone:
+        replaced["hostname"] = spec.hostname
+        if fqdn := settings.get("fqdn"):
+            replaced["fqdn"] = ".".join((spec.hostname, *str(fqdn).split(".")[1:]))
     if replaced:
         last = MIMEText(_cloud_config(replaced), "cloud-config", "utf-8")
         last["Merge-Type"] = "dict(replace)+list()+str()"
         parts.append(last)
-    boundary = "==girginosvm=="
-    while boundary in text:  # the text was made by this function before
-        boundary += "="
-    message = MIMEMultipart(boundary=boundary)
-    for part in parts:
-        message.attach(part)
-    return message.as_string()
+    return parts
 
 
 def _cloud_config(config: dict[str, object]) -> str:

@@ -234,6 +234,20 @@ class ImageFacts(msgspec.Struct, frozen=True):
     sha256: str
 
 
+class GuestRoute(msgspec.Struct, frozen=True, kw_only=True):
+    """A default route of a guest for an IP ``version``, through the interface with ``mac``.
+
+    With a ``table``, it is for packets from ``source`` only, by routing rules with ``priority``. ``source`` and
+    ``gateway`` are empty if they come from DHCP."""
+
+    version: int
+    mac: str
+    source: str
+    gateway: str
+    table: int = 0
+    priority: int = 0
+
+
 class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A NoCloud seed. ``user_data`` comes from the user and is added as a separate MIME part, never concatenated."""
 
@@ -244,7 +258,9 @@ class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
     user_data: str = ""
     network_config: str = ""  # network-config version 2, YAML
     instance: int = 0  # cloud-init runs again when this changes
-    network_only: bool = False  # then it only configures the network
+    network_only: bool = False  # then it does not repeat what it has done on the disk before, except for the network
+    routes: tuple[GuestRoute, ...] = ()  # added at boot, if cloud-init has lost them from ``network_config``
+    is_clone: bool = False  # the user-data was written for another VM, so a host name in it is replaced
 
 
 class HostFacts(msgspec.Struct, frozen=True, kw_only=True):

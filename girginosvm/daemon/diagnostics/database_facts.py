@@ -18,6 +18,7 @@ from girginosvm.features.ha.queries import all_protections
 from girginosvm.features.image import service as images
 from girginosvm.features.membership import service as members
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.records import all_networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
@@ -38,6 +39,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     replication: facts.Replication | None = None
     failover: facts.Failover | None = None
     failed_networks: tuple[facts.Network, ...] | None = None
+    networks_without_dns: tuple[str, ...] = ()
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()
     unknown_images: tuple[str, ...] = ()
@@ -67,6 +69,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             replication=_replication_facts(reader, node),
             failover=failover_facts(reader, host_stats.system_uuid()),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
+            networks_without_dns=_networks_without_dns(reader, context),
             image_count=None if config.witness else len(files),
             missing_images=tuple(name for name, file in files if not context.image_path(file).exists()),
             unknown_images=tuple(
@@ -138,3 +141,15 @@ def center_certificate_facts(reader: Reader, now_ms: int) -> facts.CenterCertifi
         known_to=members.removed_since(reader, certificate.created_index) if account is None else (),
         problem=problem,
     )
+
+
+def _networks_without_dns(reader: Reader, context: NodeContext) -> tuple[str, ...]:
+    """Return the networks with IPv6 only for which neither ``--dns`` nor this host names a server with IPv6."""
+    names = tuple(
+        network.name
+        for network in all_networks(reader)
+        if network.gateway6 and not network.cidr and ":" not in network.dns and network.node in ("", context.node)
+    )
+    if not names or context.settings.witness or any(":" in server for server in context.host.facts.name_servers()):
+        return ()
+    return names

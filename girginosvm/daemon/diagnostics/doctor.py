@@ -152,6 +152,7 @@ class Doctor:
             replication=await self._check_replication(tables.replication),
             failover=tables.failover,
             failed_networks=tables.failed_networks,
+            networks_without_dns=tables.networks_without_dns,
             image_count=tables.image_count,
             missing_images=tables.missing_images,
             unknown_images=tables.unknown_images,

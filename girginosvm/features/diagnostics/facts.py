@@ -199,6 +199,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     replication: Replication | None = None  # None: this node has no replicated disks
     failover: Failover | None = None  # None: the cluster has no replicated disks
     failed_networks: tuple[Network, ...] | None = None
+    networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()  # without their file on this node
     unknown_images: tuple[str, ...] = ()  # files that belong to no image of the cluster

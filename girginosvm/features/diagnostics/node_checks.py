@@ -239,12 +239,16 @@ def _check_pool(pool: PoolReport) -> Check:
 
 
 def check_networks(facts: Facts) -> list[Check]:
-    """Every network is set up on this node."""
+    """Every network is set up on this node, and its guests get a name server."""
     if facts.failed_networks is None:
         return []
     results = [
         check_result("network", "fail", "network.problem", "network", name=network.name, why=network.problem)
         for network in facts.failed_networks
+    ]
+    results += [
+        check_result("network", "warn", "network.no-dns", "network.no-dns", name=name)
+        for name in facts.networks_without_dns
     ]
     return results or [check_result("network", "ok", "network.ok")]
 

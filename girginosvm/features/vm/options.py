@@ -14,7 +14,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ``iso`` is the ID of the image in the VM's drive. ``instance`` counts how often cloud-init was told to run again;
     ``network_only`` says that the last time was for the network only. ``plan`` names the plan that gave the VM its
-    size.
+    size. ``is_clone`` says that its user-data was written for another VM; only feature level 3 and later store it.
     """
 
     limits: Limits = Limits()
@@ -25,6 +25,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     plan: str = ""
     secure_boot: bool = False
     tpm: bool = False
+    is_clone: bool = False
 
 
 def decode_options(text: str | None) -> VmOptions:
@@ -39,4 +40,6 @@ def get_options(db: Reader | Tx, vm: str) -> VmOptions:
 
 def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
     """Replace the options of a VM."""
+    if tx.level < 3:  # a VM can come from a cluster with a higher level
+        options = msgspec.structs.replace(options, is_clone=False)
     tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))

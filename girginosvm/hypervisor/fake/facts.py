@@ -55,5 +55,5 @@ class FakeFacts:
         return host_processor(self._state)
 
     def name_servers(self) -> tuple[str, ...]:
-        """Return a name server that guests can reach."""
-        return ("192.0.2.53",)
+        """Return the name servers of a host with IPv4 and IPv6."""
+        return ("192.0.2.53", "2001:db8::53")

@@ -19,7 +19,11 @@ STUB = "# by systemd-resolved\nnameserver 127.0.0.53\noptions edns0 trust-ad\nse
         ((STUB, "", "nameserver 10.0.0.53\n"), ("10.0.0.53",)),
         (("nameserver 127.0.0.1\nnameserver 10.0.0.53\n", "nameserver 10.9.9.9\n"), ("10.0.0.53",)),
         (("nameserver\t10.0.0.53   # office\n;nameserver 10.0.0.54\n",), ("10.0.0.53",)),
-        (("nameserver fe80::1%eth0\nnameserver 2001:db8::53\nnameserver 0.0.0.0\nnameserver\nnameserver x\n",), ()),
+        (
+            ("nameserver fe80::1%eth0\nnameserver 2001:db8::53\nnameserver 0.0.0.0\nnameserver\nnameserver x\n",),
+            ("2001:db8::53",),
+        ),
+        (("nameserver ::1\nnameserver 10.0.0.53\n", "nameserver fd00::53\n"), ("10.0.0.53", "fd00::53")),
         (
             ("nameserver 10.0.0.53\n" * 2 + "".join(f"nameserver 10.0.0.{n}\n" for n in range(4)),),
             ("10.0.0.53", "10.0.0.0", "10.0.0.1"),

@@ -16,7 +16,7 @@ from girginosvm.features.uefi import transfer as uefi
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
-from girginosvm.features.vm.on_host.cloud_init import network_config
+from girginosvm.features.vm.on_host.cloud_init import fragile_routes, network_config
 from girginosvm.features.vm.on_host.examine_adopted import examine
 
 # So many full copies of images run at once. They share the host's disk, so more of them would not be done sooner.
@@ -169,6 +169,8 @@ class StepExecutor:
             network_config=network_config(vm.nics, self._context.host.facts.name_servers()),
             instance=vm.options.instance,
             network_only=vm.options.network_only,
+            routes=fragile_routes(vm.nics),
+            is_clone=vm.options.is_clone,
         )
 
     def domain_spec(self, vm: DesiredVm) -> DomainSpec:

@@ -245,6 +245,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
         "fail",
         "network lab is not set up on this node: eth7 exists",
     ),
+    ({"networks_without_dns": ("six",)}, "network", "warn", "network six has only IPv6"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),
     (replication(next_boot_problem="no module"), "replication", "warn", "after the next reboot"),
     (replication(separated=("web01",)), "replication", "warn", "not equal: web01"),

@@ -136,12 +136,12 @@ async def test_shutdown_waits_for_a_snapshot_and_another_change_is_refused(harne
     assert (await do(harness, StopVm(vm=vm)), finished_state(harness, snapshot)) == ("done", "done")
 
 
-async def test_network_reset_boots_with_a_seed_that_has_no_user_data(harness):
+async def test_network_reset_boots_with_a_new_instance_that_keeps_the_markers_of_the_old_one(harness):
     vm = await running(harness, "web")
     assert await do(harness, ResetNetwork(vm=vm)) == "done"
     seed = read_iso(harness.context.seed_path(vm))
     assert f"{vm}-1" in seed["meta-data"].decode()
-    assert b'"cloud_final_modules": []' in seed["user-data"]
+    assert b"text/cloud-boothook" in seed["user-data"]
     assert events_of(harness, vm).count("started") == 2
 
 

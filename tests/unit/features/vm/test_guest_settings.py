@@ -1,0 +1,41 @@
+"""What the seeds of clones contain, and what `doctor` says about name servers: the real reconciler on a fake host."""
+
+from girginosvm.daemon.diagnostics.database_facts import read_tables
+from girginosvm.features.guest.cloud_init import SetUserData
+from girginosvm.features.guest.rebuild import RebuildVm
+from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.snapshot.clone import CloneVm
+from girginosvm.hypervisor.cloud_init_iso import read_iso
+from tests.support.node_records import create_vm
+from tests.unit.features.vm.on_host.test_reconciler import finished_state, harness
+from tests.unit.features.vm.test_tasks import do
+from tests.unit.hypervisor.test_boot_hooks import parts
+
+__all__ = ["harness"]
+
+
+async def test_clone_has_its_own_host_name_until_it_gets_its_own_user_data(harness):
+    def last_host_name(vm):
+        texts = parts(read_iso(harness.context.seed_path(vm)))
+        return "copy" if len(texts) == 3 and '"hostname": "copy"' in texts[-1] else "from the user-data"
+
+    user_data = "#cloud-config\nhostname: chosen\n"
+    source = create_vm(harness.engine, "web", user_data=user_data)
+    harness.trigger()
+    await harness.wait_for(lambda: finished_state(harness, source), "the source")
+    assert await do(harness, CloneVm(vm=source["vm"], name="copy")) == "done"
+    clone = harness.row("SELECT id FROM vm WHERE name = 'copy'")["id"]
+    assert (last_host_name(source["vm"]), last_host_name(clone)) == ("from the user-data", "copy")
+    assert await do(harness, RebuildVm(vm=clone, confirm=True)) == "done"
+    assert last_host_name(clone) == "copy"
+    harness.run(SetUserData(vm=clone, user_data=user_data))
+    assert await do(harness, RebuildVm(vm=clone, confirm=True)) == "done"
+    assert last_host_name(clone) == "from the user-data"
+
+
+async def test_doctor_names_a_network_with_ipv6_only_whose_guests_get_no_name_server(harness, monkeypatch):
+    harness.run(AddNetwork(name="six", bridge="br-a", kind="routed", cidr6="2001:db8:1::/64"))
+    harness.run(AddNetwork(name="own", bridge="br-b", kind="routed", cidr6="2001:db8:2::/64", dns=("2001:db8::53",)))
+    assert (await read_tables(harness.context)).networks_without_dns == ()
+    monkeypatch.setattr(harness.host.facts, "name_servers", lambda: ("192.0.2.53",))
+    assert (await read_tables(harness.context)).networks_without_dns == ("six",)

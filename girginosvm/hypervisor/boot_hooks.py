@@ -92,5 +92,5 @@ def vendor_hook(spec: SeedSpec) -> str:
 
 
 def _call(route: GuestRoute) -> str:
-    words = (route.version, route.mac, route.source, route.gateway, route.table, route.priority)
+    words = (route.family, route.mac, route.source, route.gateway, route.table, route.priority)
     return shlex.join(("add_route", *map(str, words))) + "\n"

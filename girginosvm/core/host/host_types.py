@@ -235,12 +235,12 @@ class ImageFacts(msgspec.Struct, frozen=True):
 
 
 class GuestRoute(msgspec.Struct, frozen=True, kw_only=True):
-    """A default route of a guest for an IP ``version``, through the interface with ``mac``.
+    """A default route of a guest for IPv4 or IPv6 (``family``), through the interface with ``mac``.
 
     With a ``table``, it is for packets from ``source`` only, by routing rules with ``priority``. ``source`` and
     ``gateway`` are empty if they come from DHCP."""
 
-    version: int
+    family: int
     mac: str
     source: str
     gateway: str

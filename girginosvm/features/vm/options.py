@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.host.host_types import Limits
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -40,6 +41,11 @@ def get_options(db: Reader | Tx, vm: str) -> VmOptions:
 
 def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
     """Replace the options of a VM."""
-    if tx.level < 3:  # a VM can come from a cluster with a higher level
-        options = msgspec.structs.replace(options, is_clone=False)
+    options = msgspec.structs.replace(options, is_clone=_is_clone(tx, options))
     tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))
+
+
+@since(level=3, before=lambda *_: False)
+def _is_clone(tx: Tx, options: VmOptions) -> bool:
+    """Below level 3 this is not stored, also not for a VM that comes from a cluster with a higher level."""
+    return options.is_clone

@@ -32,7 +32,7 @@ class _Gateway(NamedTuple):
     length, and ``source`` is all that the guest may send from."""
 
     position: int
-    version: int
+    family: int  # 4 or 6
     address: str
     source: str
     via: str
@@ -40,7 +40,7 @@ class _Gateway(NamedTuple):
 
     @property
     def is_outside_subnet(self) -> bool:
-        if self.version == 6 or not self.via:
+        if self.family == 6 or not self.via:
             return False
         return ipaddress.ip_address(self.via) not in ipaddress.ip_interface(self.address).network
 
@@ -67,10 +67,10 @@ def fragile_routes(nics: tuple[DesiredNic, ...]) -> tuple[GuestRoute, ...]:
 
     Version 22.4 also drops metrics, and turns ``::/0`` into ``::/64``."""
     gateways = _gateways(nics)
-    has_several = sum(gateway.version == 4 for gateway in gateways) > 1
+    has_several = sum(gateway.family == 4 for gateway in gateways) > 1
     return tuple(
         GuestRoute(
-            version=gateway.version,
+            family=gateway.family,
             mac=nics[gateway.position].mac,
             source=gateway.source,
             gateway=gateway.via,
@@ -78,7 +78,7 @@ def fragile_routes(nics: tuple[DesiredNic, ...]) -> tuple[GuestRoute, ...]:
             priority=_RULE_PRIORITY,
         )
         for gateway in gateways
-        if has_several or gateway.version == 6 or gateway.is_outside_subnet
+        if has_several or gateway.family == 6 or gateway.is_outside_subnet
     )
 
 
@@ -96,7 +96,7 @@ def _gateways(nics: tuple[DesiredNic, ...]) -> list[_Gateway]:
             found.append(_Gateway(position, 4, f"{nic.address}/{nic.prefix}", nic.address, nic.gateway))
         if nic.address6 and nic.gateway6:
             found.append(_Gateway(position, 6, nic.address6, nic.assigned6, nic.gateway6))
-    main = {gateway.version: gateway for gateway in reversed(found)}
+    main = {gateway.family: gateway for gateway in reversed(found)}
     return [gateway._replace(is_main=gateway in main.values()) for gateway in found]
 
 
@@ -127,7 +127,7 @@ def _routes(gateway: _Gateway) -> list[dict[str, Any]]:
     """Return the routes of a gateway. One that is not the main gateway has a default route in a table of its own, and
     one in the main table, for the case that DHCP names no router on an earlier interface."""
     metric = {} if gateway.is_main else {"metric": _FIRST_METRIC + gateway.position}
-    default: dict[str, Any] = {"to": _EVERYWHERE[gateway.version], "via": gateway.via, **metric}
+    default: dict[str, Any] = {"to": _EVERYWHERE[gateway.family], "via": gateway.via, **metric}
     routes = []
     if gateway.is_outside_subnet:
         # 0.0.0.0 means no router. Without `via`, the converters for ifupdown and sysconfig fail.
@@ -135,7 +135,7 @@ def _routes(gateway: _Gateway) -> list[dict[str, Any]]:
         if gateway.is_main:
             return routes
         default["on-link"] = True
-    if gateway.version == 6 and metric:
+    if gateway.family == 6 and metric:
         # The converter for NetworkManager (25.1) fails if the first IPv6 route is a default route with a metric.
         routes.append({"to": _DISCARD_PREFIX, "via": gateway.via, **metric})
     in_own_table = [] if gateway.is_main else [{**default, "table": _FIRST_TABLE + gateway.position}]

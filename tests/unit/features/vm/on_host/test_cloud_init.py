@@ -99,7 +99,7 @@ def test_later_interface_has_only_routes_that_all_converters_accept() -> None:
 def test_routes_that_a_converter_can_lose_are_checked_at_boot() -> None:
     assert fragile_routes((FIRST,)) == ()
     routes = fragile_routes((FIRST, SINGLE, FOREIGN, IPV6_ONLY))
-    assert [(route.version, route.source, route.gateway, route.table) for route in routes] == [
+    assert [(route.family, route.source, route.gateway, route.table) for route in routes] == [
         (4, "192.0.2.9", "192.0.2.1", 0),
         (4, "203.0.113.9", "169.254.0.1", 101),
         (4, "", "", 102),

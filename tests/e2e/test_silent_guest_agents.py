@@ -25,9 +25,10 @@ done) &
 """
 
 
-@pytest.fixture
-def node(host: LabHost, tiny: Path, tmp_path: Path) -> LabNode:
+@pytest.fixture(scope="module")
+def node(host: LabHost, tiny: Path, tmp_path_factory: pytest.TempPathFactory) -> LabNode:
     """A node with a guest with a silent agent for each name, and the stopped VM ``other``."""
+    tmp_path = tmp_path_factory.mktemp("seed")
     (tmp_path / "user-data").write_text(SILENT_AGENT)
     node = LabNode(host)
     node.write_settings({"tiny": tiny})
@@ -52,3 +53,14 @@ def test_vm_starts_after_silent_agents_were_asked_for_their_addresses(node: LabN
     node("ipam", "sync")
     node("vm", "start", "other", "--timeout", "75", timeout=150)  # longer than each of libvirt's own limits
     assert node("vm", "show", "other")["state"] == "running"
+
+
+def test_silent_agents_delay_neither_their_own_shutdown_nor_another_vm(node: LabNode) -> None:
+    """libvirt would wait 60 s for each agent, longer than a node waits for libvirt."""
+    node("vm", "stop", "other", "--force")
+    for name in NAMES:
+        node("vm", "stop", name, "--graceful", "--no-wait")
+    node("vm", "start", "other")
+    for name in NAMES:
+        node.wait_state(name, "stopped", 120)
+    assert "libvirt-timeout" not in (node.host.state / "agent.log").read_text()

@@ -84,7 +84,7 @@ class Guest:
 
 
 def connect_outside(host: LabHost, folder: Path) -> None:
-    """Give the host name servers and an uplink, and the namespace behind its bridge ``FAR_ADDRESS`` and a DHCP server."""
+    """Give the host name servers and an uplink, and the outside ``FAR_ADDRESS`` and a DHCP server."""
     (folder / "resolv.conf").write_text("nameserver 192.0.2.53\nnameserver 2001:db8::53\n")
     host.run("mount", "--bind", str(folder / "resolv.conf"), "/etc/resolv.conf")
     outside = (host.state / "outside.pid").read_text().strip()

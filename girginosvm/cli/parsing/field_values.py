@@ -41,7 +41,10 @@ def converter(field: CommandField) -> Callable[[str], Any]:
 def _convert(field: CommandField, text: str) -> Any:
     field_type = field.get("item") or field["type"]
     if field.get("file") == field["flag"]:
-        return _read_document(text)
+        document = _read_document(text)
+        if field["flag"] == "user-data" and not document.strip():  # `vm cloud-init set --file` clears it that way
+            raise ValueError("the file is empty; fill it, or leave the option out")
+        return document
     if any("\ud800" <= letter <= "\udfff" for letter in text):
         raise ValueError("the text does not match the encoding of this terminal")
     if (choices := field.get("choices")) and parse_choice(text, choices) in choices:

@@ -134,7 +134,7 @@ def test_upload_sends_file_unchanged(agent: Any, run_cli: Callable[..., Any], tm
 
 def test_upload_sends_its_options_in_the_query(agent: Any, run_cli: Callable[..., Any], tmp_path: Path) -> None:
     (tmp_path / "f").write_bytes(b"QFI\xfb")
-    agent.on("POST", "/v1/images/upload/tiny", (201, {"image": "0191"}))
+    agent.on("POST", "/v1/images/upload/tiny?firmware=uefi", (201, {"image": "0191"}))
     assert run_cli(f"image upload tiny --file {tmp_path}/f --firmware uefi").code == 0
     assert agent.requests[0].path == "/v1/images/upload/tiny?firmware=uefi"
 

@@ -100,7 +100,7 @@ def test_completion_knows_aliases() -> None:
 
 
 def test_completion_offers_file_options() -> None:
-    assert offered("image upload tiny --f") == ["--file", "--firmware", "--format"]
+    assert offered("image upload tiny --f") == ["--firmware", "--file", "--format"]
     assert offered("user create a --password") == ["--password", "--password-file"]
 
 

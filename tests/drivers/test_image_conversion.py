@@ -104,6 +104,13 @@ async def test_image_that_does_not_fit_is_not_called_damaged(raw, upload):
     assert list(upload.parent.iterdir()) == [upload]
 
 
+async def test_partitions_of_a_qcow2_with_zstd_tell_the_firmware(raw, upload):
+    raw.write_bytes(gpt_disk(EFI_PARTITION))
+    run("convert", "-c", "-O", "qcow2", "-o", "compression_type=zstd", raw, upload)
+    assert await convert(upload) == UploadFacts(firmware="uefi")
+    assert list(upload.parent.iterdir()) == [upload]
+
+
 async def test_compressed_ova_tells_firmware_and_capacity(upload):
     description = ovf("disk", disk=f'ovf:capacity="{1 << 30}"', system='<Config key="firmware" value="efi"/>')
     upload.write_bytes(gzip.compress(tar({"a.ovf": description, "disk": gzip.compress(gpt_disk())})))

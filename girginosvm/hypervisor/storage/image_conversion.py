@@ -17,7 +17,7 @@ from typing import IO, Any, Final
 
 import msgspec
 
-from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.errors import HostError, Problem, disk_error
 from girginosvm.core.host.image_types import UploadFacts
 from girginosvm.core.system.child_process import own_command
 from girginosvm.hypervisor.process import ProcessResult, run
@@ -49,6 +49,8 @@ async def convert_upload(path: Path, save: SaveOutput, *, max_bytes: int, has_qe
             await _convert(path, disk, max_bytes)
             image = await _look(path, save)
             _require_size(image, disk)
+        elif disk.has_zstd and has_qemu_img:
+            image = msgspec.structs.replace(disk, firmware=await _firmware_with_qemu_img(path, disk, save))
     except OSError as error:
         raise disk_error("image-unreadable", path.name, error) from error
     finally:
@@ -133,20 +135,43 @@ async def _convert(path: Path, disk: Finding, max_bytes: int) -> None:
     if source_format == "raw":
         os.truncate(path, disk.disk_bytes)  # without the footer of a fixed VHD
     # For a VHD of a program that it does not know, QEMU before 10 takes the size from the geometry, which is less.
-    options = "driver=vpc,force_size_calc=current_size" if source_format == "vpc" else f"driver={source_format}"
+    size_rule = ",force_size_calc=current_size" if source_format == "vpc" else ""
+    options = f"driver={source_format}{size_rule},file.filename={{}}"
     try:
         await _require_single_file(path, options)
         if source_format in ("vmdk", "vdi", "vhdx"):
             await qemu_img.check(path, source_format)
         await qemu_img.convert_untrusted(path, options, target, writes_bytes=max_bytes, timeout_s=_TIMEOUT_S)
     except HostError as error:
-        if error.code != "program-failed":
-            raise
-        if any(text in error.detail for text in ("No space left", "Disk quota", "File too large", "exit code -25")):
-            detail = "the converted image does not fit on this node; delete images, or upload it to another node"
-            raise HostError("disk-full", detail) from error
-        raise unsafe_image_error(f"the image is damaged; export or download it again ({error.detail})") from error
+        raise _conversion_error(error) from None
     os.replace(target, path)
+
+
+async def _firmware_with_qemu_img(path: Path, disk: Finding, save: SaveOutput) -> str:
+    """Python cannot unpack zstd, so qemu-img makes an uncompressed copy of the start of the disk."""
+    start = path.with_name(f"{path.stem}-start.part")
+    size = min(disk.disk_bytes // 512 * 512, _CHUNK_BYTES)
+    options = f"driver=raw,size={size},file.driver=qcow2,file.file.filename={{}}"
+    try:
+        await qemu_img.convert_untrusted(path, options, start, writes_bytes=4 * _CHUNK_BYTES, timeout_s=60)
+        return (await _look(start, save)).firmware
+    except HostError as error:
+        raise _conversion_error(error) from None
+    finally:
+        start.unlink(missing_ok=True)
+        _temporary(start).unlink(missing_ok=True)
+
+
+def _conversion_error(error: HostError) -> Problem:
+    """qemu-img tells a full disk from a damaged file only in its text. The limit of file sizes ends it by a signal."""
+    if error.code != "program-failed":
+        return error
+    if any(
+        text in error.detail for text in ("No space left", "Disk quota", "File too large", f"code {-signal.SIGXFSZ}:")
+    ):
+        detail = "the converted image does not fit on this node; delete images, or upload it to another node"
+        return HostError("disk-full", detail)
+    return unsafe_image_error(f"the image is damaged; export or download it again ({error.detail})")
 
 
 async def _require_single_file(path: Path, options: str) -> None:

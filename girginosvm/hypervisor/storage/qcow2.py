@@ -45,6 +45,7 @@ class Header(msgspec.Struct, frozen=True):
     virtual_bytes: int
     cluster_bits: int
     has_subclusters: bool = False
+    has_zstd: bool = False
 
 
 def unsafe_image_error(detail: str) -> Invalid:
@@ -89,7 +90,7 @@ def read_header(file: IO[bytes], size: int) -> Header:
     if ref_clusters << cluster_bits > 64 * 1024 * 1024:
         raise unsafe_image_error(f"invalid refcount table of {ref_clusters:,} clusters")
     features = _check_v3(file, cluster_bits) if version == 3 else 0
-    return Header(version, virtual, cluster_bits, bool(features & _FEATURE_EXTL2))
+    return Header(version, virtual, cluster_bits, bool(features & _FEATURE_EXTL2), bool(features & _FEATURE_ZSTD))
 
 
 def first_l2_table(file: IO[bytes]) -> int:

@@ -122,9 +122,9 @@ async def _run_untrusted(
 
 
 async def describe_untrusted(path: Path, options: str) -> dict[str, Any]:
-    """Like ``describe``, for an upload. ``options`` name its format, as in ``driver=vmdk``."""
+    """Like ``describe``, for an upload. ``options`` are as ``driver=vmdk,file.filename={}``."""
     with lend(path) as file:
-        arguments = ("info", "--output=json", "--image-opts", f"{options},file.filename={descriptor_path(file)}")
+        arguments = ("info", "--output=json", "--image-opts", options.format(descriptor_path(file)))
         result = await _run_untrusted(*arguments, files=(file,), timeout_s=_DEFAULT_TIMEOUT_S)
     _require_success(result)
     return msgspec.json.decode(result.out, type=dict[str, Any])
@@ -135,7 +135,7 @@ async def convert_untrusted(path: Path, options: str, target: Path, *, writes_by
     with lend(path) as source, lend(target, create=True) as result_file:
         result = await _run_untrusted(
             *("convert", "-t", "writeback", "-O", "qcow2", "--image-opts"),
-            *(f"{options},file.filename={descriptor_path(source)}", descriptor_path(result_file)),
+            *(options.format(descriptor_path(source)), descriptor_path(result_file)),
             files=(source, result_file),
             timeout_s=timeout_s,
             writes_bytes=writes_bytes,

@@ -20,4 +20,5 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     kind: Kind = ""
     disk_bytes: Size = 0
     firmware: Literal["", "bios", "uefi"] = ""
+    has_zstd: bool = False  # then the reader cannot see the partitions
     refusal: Annotated[str, msgspec.Meta(max_length=1000)] = ""

@@ -53,7 +53,7 @@ def _look(file: IO[bytes], pipe: IO[bytes], packed_kinds: list[str]) -> dict[str
     if kind == "qcow2":
         header = read_header(file, file.seek(0, os.SEEK_END))
         firmware = boot_records.needed_firmware(boot_records.Qcow2Content(file, header).read)
-        return {"kind": "qcow2", "disk_bytes": header.virtual_bytes, "firmware": firmware}
+        return {"kind": "qcow2", "disk_bytes": header.virtual_bytes, "firmware": firmware, "has_zstd": header.has_zstd}
     kind, disk_bytes = disk_headers.examine_disk(file, kind)
     return {"kind": kind, "disk_bytes": disk_bytes}
 

@@ -152,6 +152,8 @@ class AgentRequest(Request, frozen=True, kw_only=True):
 
     # Maximum body size for a client that has not signed in, if the body begins with a valid join token (``token``).
     max_bytes_with_token: ClassVar[int] = 0
+    # Further statuses with which the handler sends the response, each with its meaning for the OpenAPI document.
+    other_statuses: ClassVar[tuple[tuple[int, str], ...]] = ()
 
 
 class StreamingRequest(AgentRequest, frozen=True, kw_only=True):

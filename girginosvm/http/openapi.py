@@ -229,7 +229,7 @@ def _responses(kind: type[Request], schema: Any, operation_schema: Any) -> dict[
         responses = _streaming_responses(kind)
     else:
         responses = {kind.action.status if schema is not None else 204: _response(kind, schema)}
-    for status, description in getattr(kind, "other_statuses", ()):  # the same body with another meaning
+    for status, description in kind.other_statuses if issubclass(kind, AgentRequest) else ():
         responses[status] = _response(kind, schema) | {"description": description}
     if _can_wait(kind):
         description = "The operation, which has ended within the time of `Prefer: wait`. It may have failed."

@@ -72,6 +72,7 @@ export default {
   "a bridge can have several networks only after all nodes were upgraded": "bir köprüde birden çok ağ ancak tüm düğümler yükseltildikten sonra bulunabilir",
   "network {name} has VLAN {vlan}; a further subnet in it needs --bridge {bridge}": "VLAN {vlan}, {name} ağında kullanılıyor; bu VLAN'a başka bir alt ağ eklemek için --bridge {bridge} gerekir",
   "bridge {bridge} has several networks; use the name: {names}": "{bridge} köprüsünde birden çok ağ var; ağın adını kullanın: {names}",
+  "too many single addresses; use --cidr for a whole network": "çok fazla tekil adres var; bir ağın tamamı için --cidr kullanın",
   "it is empty": "boş",
   "line {line} repeats the key {name}": "{line}. satırda {name} anahtarı yineleniyor",
   "contains no SSH key": "SSH anahtarı içermiyor",

@@ -10,7 +10,7 @@ from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import creation, legacy
-from girginosvm.features.network.definition import define_network, invalid, with_single_addresses
+from girginosvm.features.network.definition import define_network, expand_ranges, invalid, with_single_addresses
 from girginosvm.features.network.overlaps import require_no_overlap
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.network.records import Network, find_network, get_network
@@ -114,7 +114,11 @@ class AddNetwork(Command, frozen=True, kw_only=True):
     ] = "auto"
 
     def validate(self) -> None:
-        define_network(self)
+        define_network(self.without_ranges())
+
+    def without_ranges(self) -> "AddNetwork":
+        """Return the command as it enters the log: with each of its single addresses."""
+        return msgspec.structs.replace(self, addresses=expand_ranges("/addresses", self.addresses))
 
     def needs_version(self) -> int:
         return 2 if self.vlan or define_network(self).kind in ("routed", "vpc") else 1

@@ -15,15 +15,17 @@ from girginosvm.core.host.networks import (
     parse_address,
     parse_network,
     parse_prefix,
+    parse_range,
     reserved_reason,
 )
 from girginosvm.core.texts.messages import Message
-from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.network.records import AddressSpace, NetworkDefinition
 
 if TYPE_CHECKING:
     from girginosvm.features.network.commands import AddNetwork
 
+_MAX_SINGLE_ADDRESSES: Final = 1024
 # Python's own lists differ between its releases, and all nodes must get the same result.
 _PRIVATE: Final = tuple(
     map(parse_prefix, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"))
@@ -102,6 +104,21 @@ def with_range(command: AddNetwork, cidr: str, start: int, end: int) -> NetworkD
     fields = {name: getattr(command, name) for name in copied}
     dns = msgspec.json.encode(command.dns).decode()
     return NetworkDefinition(cidr=cidr, range_start=start, range_end=end, dns=dns, **fields)
+
+
+def expand_ranges(pointer: str, texts: Iterable[str]) -> tuple[str, ...]:
+    """Replace each ``FIRST-LAST`` by its addresses. Raises Invalid. Entries of the log have no ranges."""
+    addresses: list[str] = []
+    for text in texts:
+        try:
+            first, last = parse_range(text) if "-" in text else (None, None)
+        except ValueError as error:
+            raise invalid(pointer, reason_of(error)) from error
+        count = int(last) - int(first) + 1 if first and last else 1
+        if len(addresses) + count > _MAX_SINGLE_ADDRESSES:
+            raise invalid(pointer, phrase("too many single addresses; use --cidr for a whole network"))
+        addresses += [str(first + n) for n in range(count)] if first else [text]
+    return tuple(addresses)
 
 
 def with_single_addresses(network: NetworkDefinition, texts: Iterable[str]) -> NetworkDefinition:

@@ -11,8 +11,8 @@ from girginosvm.core.access import Actor
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
-from girginosvm.features.network.commands import AddNetwork, ImportNetworks
-from girginosvm.features.network.definition import bridge_spec, define_network, network_spec
+from girginosvm.features.network.commands import AddNetwork, ChangeNetwork, ImportNetworks
+from girginosvm.features.network.definition import bridge_spec, define_network, expand_ranges, network_spec
 from girginosvm.features.network.load_desired import empty_routing
 from girginosvm.features.network.network_file import parse_networks
 from girginosvm.features.network.overlaps import find_overlap
@@ -23,6 +23,7 @@ from girginosvm.features.network.vpc import CreateVpc
 
 async def check_network(context: NodeContext, command: AddNetwork, actor: Actor) -> AddNetwork:
     """Raise Conflict ``network-taken`` if this host cannot have the network. A joining node has it already."""
+    command = command.without_ranges()
     network = define_network(command)
     # An overlap with another network is left to the state machine, whose error names that network.
     is_here = actor.kind != "node" and not context.settings.witness and command.node in ("", context.node)
@@ -43,6 +44,11 @@ async def check_vpc(context: NodeContext, command: CreateVpc, actor: Actor) -> C
     return command
 
 
+async def expand_addresses(context: NodeContext, command: ChangeNetwork, actor: Actor) -> ChangeNetwork:
+    """Replace ranges by their addresses."""
+    return msgspec.structs.replace(command, add_addresses=expand_ranges("/add_addresses", command.add_addresses))
+
+
 async def read_networks(context: NodeContext, command: ImportNetworks, actor: Actor) -> ImportNetworks:
     """Replace the user's file by checked commands, in JSON."""
     bridges = () if context.settings.witness else await context.host.bridges.observe()
@@ -54,4 +60,9 @@ async def read_networks(context: NodeContext, command: ImportNetworks, actor: Ac
     return ImportNetworks(document=msgspec.json.encode(checked).decode())
 
 
-HANDLERS: Final[dict[type, object]] = {AddNetwork: check_network, CreateVpc: check_vpc, ImportNetworks: read_networks}
+HANDLERS: Final[dict[type, object]] = {
+    AddNetwork: check_network,
+    ChangeNetwork: expand_addresses,
+    CreateVpc: check_vpc,
+    ImportNetworks: read_networks,
+}

@@ -23,6 +23,7 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.definition import invalid
 
 _MAX_NETWORKS: Final = 200
+_MAX_ADDRESSES: Final = 12 * 1024  # of all networks, after ranges were expanded; more never fit into the command
 _TYPES: Final = typing.get_type_hints(AddNetwork, include_extras=True)
 _KEYS: Final = (*AddNetwork.__struct_fields__, "range")
 # What `net show` prints besides the definition.
@@ -42,6 +43,8 @@ def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) 
         for number, entry in enumerate(entries, 1):
             place = phrase("entry {number}", number=number)
             commands.append(_network(_read_fields(entry), host_bridges, node_ids))
+            if sum(len(command.addresses) for command in commands) > _MAX_ADDRESSES:
+                raise ValueError(phrase("too many single addresses; use --cidr for a whole network"))
     except (ValueError, Invalid) as error:
         reason = error.cause if isinstance(error, Invalid) else error
         raise invalid(
@@ -51,7 +54,7 @@ def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) 
 
 
 def _network(fields: dict[str, Any], host_bridges: set[str], node_ids: dict[str, str]) -> AddNetwork:
-    command = AddNetwork(**fields)
+    command = AddNetwork(**fields).without_ranges()
     is_routed = "kind" not in fields and (command.cidr or command.cidr6) and not command.vlan
     kind = "routed" if is_routed and command.bridge not in host_bridges else command.kind
     command = msgspec.structs.replace(command, kind=kind, node=_node_id(command.node, node_ids))

@@ -37,6 +37,7 @@ def test_key_without_a_value_is_refused(key, value):
         ({"range": {"Start": "10.40.0.10"}}, {"range_start": "10.40.0.10"}),
         ({"dns": ["192.0.2.1;192.0.2.2", "192.0.2.3"]}, {"dns": ("192.0.2.1", "192.0.2.2", "192.0.2.3")}),
         ({"cidr": None, "address": "203.0.113.7"}, {"cidr": "", "addresses": ("203.0.113.7",)}),
+        ({"cidr": "", "address": "192.0.2.255-192.0.3.0"}, {"cidr": "", "addresses": ("192.0.2.255", "192.0.3.0")}),
         ({"vlan": "0040", "mtu": 1400, "kind": "BRİDGE"}, {"vlan": 40, "mtu": 1400}),
         ({"cidr6": "fd00::/64", "slaac": "On"}, {"cidr6": "fd00::/64", "slaac": True}),
         ({"node": "id-1"}, {"node": "id-1"}),
@@ -63,6 +64,8 @@ def test_spellings_of_the_options_are_taken(fields, expected):
         ({"range": {"end": "10.40.0.9"}, "range_end": "10.40.0.200"}, "range and range_end mean the same"),
         ({"address": "203.0.113.7", "addresses": "203.0.113.8"}, "address and addresses mean the same"),
         ({"cidr": "", "addresses": []}, "addresses has no value"),
+        ({"cidr": "", "addresses": "::-ffff::"}, "too many single addresses"),
+        ({"cidr": "", "addresses": "192.0.2.9-192.0.2.1"}, ".* is not a range"),
         ({"node": "n9"}, "there is no node n9"),
     ],
 )

@@ -39,6 +39,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     witness: bool = False
     # The network card that carries VLANs and routed addresses; empty: that of the default route.
     uplink: str = ""
+    # Tracked connections that one interface of a VM may open; 0: no limit.
+    max_connections: Annotated[int, msgspec.Meta(ge=0, le=2**22)] = 65_536
     libvirt_uri: str = "qemu:///system"
     fake_host: bool = False
     # Mirror of the image catalogue, and the file with its trust key; empty: none.

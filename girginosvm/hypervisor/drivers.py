@@ -30,7 +30,7 @@ from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.host.tuning_types import HostCapabilities
-from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
 
 FetchInto = Callable[[Path, int], Awaitable[None]]
@@ -340,6 +340,7 @@ class Host(Protocol):
     seeds: CloudInitSeeds
     bridges: Bridges
     filter: PacketFilter
+    connections: Connections
     routing: Routing
     neighbours: Neighbours
     facts: Facts

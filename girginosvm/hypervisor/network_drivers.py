@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Protocol
 
+from girginosvm.core.host.connection_types import TrackingSpec
 from girginosvm.core.host.network_types import (
     Announcement,
     BridgeSpec,
@@ -69,6 +70,15 @@ class PacketFilter(Protocol):
 
     def events(self) -> AsyncIterator[None]:
         """Yield when another program has changed the filters."""
+        ...
+
+
+class Connections(Protocol):
+    """The kernel's table of connections, which all guests share with the host."""
+
+    async def apply(self, spec: TrackingSpec) -> None:
+        """Limit the connections of these interfaces. Delete the connections and neighbour entries of interfaces that
+        have left or arrived, and of released addresses, also if that was before this process started."""
         ...
 
 

@@ -63,6 +63,7 @@ def samples(root: Path) -> Values:
         "vds_numa_nodes_auto": 4,
         "vds_disk_io": "native",
         "net_vhost": False,
+        "max_connections": 1000,
         "net_rx_queue_size": "512",
         "journal_segment_bytes": 65_536,
         "journal_compact_entries": 100,

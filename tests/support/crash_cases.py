@@ -29,7 +29,7 @@ SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWF
 WRITE = "agent/propose agent/propose:sent raft/journal.write raft/journal.flush raft/machine.apply"
 OBSERVE = (
     "agent/domains.observe agent/volumes.observe agent/bridges.observe agent/filter.observe "
-    "agent/filter.block_management_ports"
+    "agent/filter.block_management_ports agent/connections.apply"
 )
 
 

@@ -33,6 +33,7 @@ from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.on_host.cloud_init import network_config
 from girginosvm.features.vm.on_host.load_desired import desired_vms
 from girginosvm.features.vm.reports import ReportVm
+from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.neighbours import HostNeighbours
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
@@ -157,6 +158,7 @@ class NetworkNode(Namespace):
         host = self.context.host
         host.bridges, host.filter = NetlinkBridges(), NftPacketFilter()
         host.routing, host.neighbours = KernelRouting(self._root), HostNeighbours()
+        host.connections = KernelConnections(self._root)
         kinds = (FirewallReconciler, NetworkReconciler, ArpGuardReconciler, AnnouncementReconciler)
         self.reconcilers = [kind(self.context) for kind in kinds]
 

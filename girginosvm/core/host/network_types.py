@@ -42,6 +42,7 @@ class FirewallSpec(msgspec.Struct, frozen=True, cache_hash=True):
     is_vpc: bool = False
     adopts_connections: bool = False
     sections: tuple[int, ...] = ()
+    is_routed: bool = False
 
 
 class GatewayPin(msgspec.Struct, frozen=True):

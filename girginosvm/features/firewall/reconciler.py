@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.connection_types import TrackingSpec
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.core.host.selftest_names import SELFTEST_VM
@@ -17,6 +18,7 @@ from girginosvm.features.firewall.commands import MAX_REPORTED, FirewallReport, 
 from girginosvm.features.firewall.effective_rules import EffectiveRules, Expansions
 from girginosvm.features.firewall.records import NO_FIREWALL, StoredFirewall
 from girginosvm.features.firewall.rules import OPEN
+from girginosvm.features.firewall.tracking import load_tracking
 from girginosvm.features.network.load_desired import expected_interfaces
 from girginosvm.features.network.records import Interface
 from girginosvm.features.network.service import guest_addresses
@@ -48,6 +50,7 @@ class _Desired(msgspec.Struct, frozen=True):
     firewalls: dict[str, _Firewall]
     interfaces: list[Interface]
     now_ms: int
+    tracking: TrackingSpec
 
 
 def _halves(vms: list[str]) -> list[list[str]]:
@@ -75,6 +78,7 @@ class FirewallReconciler:
         self._adopts_until_ms: dict[str, int] = {}
         self._expansions = Expansions()
         self._is_written = False
+        self._released_from_ms = 0
         self._refused: set[InterfaceFilter] = set()
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
@@ -85,6 +89,7 @@ class FirewallReconciler:
         held = _taps_outside_leases(desired.interfaces, await self._context.host.leases.observe())
         filters = {spec: vm for spec, vm in desired.filters.items() if spec.tap not in held}
         problems = await self._apply(msgspec.structs.replace(desired, filters=filters))
+        problems = await self._track(desired, queue) | problems
         reports = [
             FirewallReport(vm, firewall.revision, problems.get(vm, ""))
             for vm, firewall in desired.firewalls.items()
@@ -99,6 +104,20 @@ class FirewallReconciler:
         left_ms = [firewall.expires_at_ms - desired.now_ms for firewall in desired.firewalls.values()]
         left_ms += [_LEASE_CHECK_MS] if held else []
         return min((ms / 1000 for ms in left_ms if ms > 0), default=None)
+
+    async def _track(self, desired: _Desired, queue: WorkQueue) -> dict[str, str]:
+        """Limit and delete tracked connections. Returns the problem of each VM whose connections should have ended."""
+        problem = "the node could not end the open connections; `girginosvm doctor` on it says why"
+        with queue.isolate("connections"):  # VMs keep their filters, and can start
+            await self._context.host.connections.apply(desired.tracking)
+            self._released_from_ms = max((each.at_ms for each in desired.tracking.released), default=0)
+            problem = ""
+        resets = {nic.mac: nic.reset for nic in desired.tracking.interfaces if nic.reset and problem}
+        return {
+            nic.vm: problem
+            for nic in desired.interfaces
+            if nic.vm in desired.firewalls and resets.get(nic.mac) == desired.firewalls[nic.vm].revision
+        }
 
     async def _apply(self, desired: _Desired) -> dict[str, str]:
         """If the host refuses firewalls, their VMs keep the rules they had, or get no frames through. Returns the
@@ -175,10 +194,20 @@ class FirewallReconciler:
             firewall, network, spec = firewalls.get(nic.vm, NO_FIREWALL), nic.network, None
             if (policy := firewall.policy_at(now_ms)) != OPEN:
                 (rules, sections), adopts = effective.for_host(policy, network.id), nic.vm in self._adopts_until_ms
-                spec = FirewallSpec(rules, network.bridge, network.number, network.kind == "vpc", adopts, sections)
+                spec = FirewallSpec(
+                    rules,
+                    network.bridge,
+                    network.number,
+                    network.kind == "vpc",
+                    adopts,
+                    sections,
+                    network.kind == "routed",
+                )
             filters[InterfaceFilter(nic.tap, nic.mac, nic.assigned, spec, firewall.revision)] = nic.vm
         self._expansions.forget_unused()
-        return _Desired(filters, firewalls, nics, now_ms)
+        with_firewall = {spec.tap for spec in filters if spec.firewall}
+        tracking = load_tracking(reader, self._context, nics, with_firewall, self._released_from_ms)
+        return _Desired(filters, firewalls, nics, now_ms, tracking)
 
 
 def _taps_outside_leases(nics: list[Interface], leases: dict[str, ObservedLease]) -> set[str]:

@@ -14,12 +14,12 @@ from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeLeases
 from girginosvm.hypervisor.fake.migration import FakeMigrations
-from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
+from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, FakeSnapshots, FakeUsage
 from girginosvm.hypervisor.lease.files import LeaseFiles
-from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
 
@@ -42,6 +42,7 @@ class FakeHost:
         self.bridges: Bridges = with_failpoints(FakeBridges(self.state), "bridges")
         self.filter: PacketFilter = with_failpoints(FakeFilter(self.state), "filter")
         self.routing: Routing = with_failpoints(FakeRouting(self.state), "routing")
+        self.connections: Connections = with_failpoints(FakeConnections(self.state), "connections")
         self.neighbours: Neighbours = with_failpoints(FakeNeighbours(self.state), "neighbours")
         self.facts: Facts = with_failpoints(FakeFacts(self.state), "facts")
         self.consoles: Consoles = with_failpoints(FakeConsoles(domains), "consoles")

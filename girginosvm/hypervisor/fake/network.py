@@ -1,4 +1,4 @@
-"""Packet filter, routing and neighbours of the fake host."""
+"""Packet filter, connections, routing and neighbours of the fake host."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
+from girginosvm.core.host.connection_types import TrackingSpec
 from girginosvm.core.host.network_types import (
     Announcement,
     GatewayPin,
@@ -64,6 +65,18 @@ class FakeFilter:
     async def events(self) -> AsyncIterator[None]:
         await asyncio.Event().wait()
         yield
+
+
+class FakeConnections:
+    """A fake host carries no packets, so it only keeps what was ``applied``."""
+
+    def __init__(self, state: FakeHostState) -> None:
+        self._state = state
+        self.applied = TrackingSpec()
+
+    async def apply(self, spec: TrackingSpec) -> None:
+        await self._state.apply_faults("connections.apply")
+        self.applied = spec
 
 
 class FakeRouting:

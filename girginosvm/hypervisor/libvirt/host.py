@@ -6,6 +6,7 @@ from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
+from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
 from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
 from girginosvm.hypervisor.failpoints import with_failpoints
@@ -26,7 +27,7 @@ from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.neighbours import HostNeighbours
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.net.routing import KernelRouting
-from girginosvm.hypervisor.network_drivers import Bridges, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
@@ -61,6 +62,7 @@ class LibvirtHost:
         self.seeds: CloudInitSeeds = with_failpoints(CloudInitIso(), "seeds")
         self.bridges: Bridges = with_failpoints(NetlinkBridges(), "bridges")
         self.filter: PacketFilter = with_failpoints(NftPacketFilter(), "filter")
+        self.connections: Connections = with_failpoints(KernelConnections(runtime_dir), "connections")
         self.routing: Routing = with_failpoints(KernelRouting(runtime_dir), "routing")
         self.neighbours: Neighbours = with_failpoints(HostNeighbours(), "neighbours")
         self.facts: Facts = with_failpoints(LibvirtFacts(self._observer, runtime_dir, node_name=node_name), "facts")

@@ -17,7 +17,9 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.host.networks import bridge_conflict
+from girginosvm.hypervisor.conntrack import masquerading
 from girginosvm.hypervisor.net import marks
+from girginosvm.hypervisor.net.nftables import chain, delete_table, hook
 from girginosvm.hypervisor.process import run, run_checked
 
 _MANAGED_ALIAS: Final = "girginosvm"  # the alias of a bridge that we created and may delete
@@ -50,7 +52,9 @@ class NetlinkBridges:
                 bridge,
                 learns_unfiltered=bridge.name in learning,
                 nat=nat_table(bridge.name) in tables,
-                mac_moves=bridge.managed and (bridge.name, index) not in self._fixed_mac,
+                # So each new process also writes the NAT rules, which an earlier release may have left.
+                mac_moves=(bridge.managed or nat_table(bridge.name) in tables)
+                and (bridge.name, index) not in self._fixed_mac,
                 changed=bridge.changed or (not bridge.managed and nat_table(bridge.name) in tables),
             )
             for index, bridge in bridges
@@ -123,14 +127,16 @@ def nat_rules(spec: BridgeSpec) -> str:
     """Return nft rules that masquerade packets leaving by another device and let in only replies."""
     table = nat_table(spec.name)
     network = ipaddress.IPv4Network(spec.cidr)
-    return (
-        f"table ip {table}\ndelete table ip {table}\ntable ip {table} {{\n"
-        "  chain postrouting {\n    type nat hook postrouting priority 100; policy accept;\n"
-        f'    ip saddr {network} oifname != "{spec.name}" masquerade comment "gateway {spec.gateway}"\n  }}\n'
-        "  chain forward {\n    type filter hook forward priority 0; policy accept;\n"
-        f'    oifname "{spec.name}" iifname != "{spec.name}" ct state != {{ established, related }} drop\n'
-        "  }\n}\n"
-    )
+    inside, outside = f'"{spec.name}"', f'!= "{spec.name}"'
+    *by_protocol, last = masquerading.translation_rules(f"ip saddr {network} oifname {outside}")
+    translation = [hook("postrouting", 100, "nat"), *by_protocol, f'{last} comment "gateway {spec.gateway}"']
+    forwarding = [
+        hook("forward", 0),
+        f"oifname {inside} iifname {outside} ct state != {{ established, related }} drop",
+        *masquerading.leaving_rules(f"iifname {inside} oifname {outside}", "ip"),
+    ]
+    chains = chain("postrouting", translation) + chain("forward", forwarding)
+    return f"{delete_table(f'ip {table}')}table ip {table} {{\n{chains}}}\n"
 
 
 async def _nat_tables() -> frozenset[str]:

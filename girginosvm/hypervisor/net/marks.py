@@ -11,6 +11,9 @@ VPC_MASK: Final = VPC | 0xFFFF
 RELAY_MASK: Final = 0xF0000000
 RELAY: Final = range(1 << 28, 1 << 32, 1 << 28)  # another node has relayed it; one value for each device
 
+# Bits of the mark of a connection, besides VPC_MASK.
+ENDED: Final = 0x04000000  # a user has ended it
+
 # The protocol of our routes, rules and neighbours, and the metric of our addresses.
 PROTOCOL: Final = 196
 VLAN_PREFIX: Final = "gv-vlan"

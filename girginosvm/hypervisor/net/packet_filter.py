@@ -21,6 +21,7 @@ from girginosvm.core.host.network_types import (
     ManagementEndpoints,
     PinViolation,
 )
+from girginosvm.hypervisor.conntrack.routed_firewalls import RoutedFirewalls, add_rule_counters
 from girginosvm.hypervisor.net import arp_guard, filter_table, management_ports
 from girginosvm.hypervisor.net.nftables import Tables, delete_table, list_objects
 from girginosvm.hypervisor.net.shared_rules import COUNTER_SET, SharedRules, Step, is_shared, sections_of
@@ -42,10 +43,11 @@ class NftPacketFilter:
         self._active: tuple[InterfaceFilter, ...] | None = None
         self._shared = SharedRules(filter_table.TABLE)
         self._tracking: Tracking = ""
+        self._routed = RoutedFirewalls()
 
     async def observe(self) -> tuple[InterfaceFilter, ...]:
         """See ``PacketFilter``."""
-        return () if self._tables.are_changed() else self._active or ()
+        return () if self._tables.are_changed() or self._routed.are_changed() else self._active or ()
 
     async def apply(self, rules: tuple[InterfaceFilter, ...]) -> None:
         """See ``PacketFilter``."""
@@ -55,7 +57,10 @@ class NftPacketFilter:
             await self._write_all(rules)
         else:
             await self._write_changes(self._active, rules)
-        self._active = rules
+        try:
+            await self._routed.apply(rules)
+        finally:
+            self._active = rules
         with contextlib.suppress(HostError):  # unused chains do no harm, and the next change tries again
             await self._run(self._shared.release(_firewalls(rules)))
 
@@ -113,14 +118,13 @@ class NftPacketFilter:
         """See ``PacketFilter``."""
         counters: dict[int, tuple[int, int]] = {}
         for direction in ("in", "out"):
-            objects = await list_objects("chain", "bridge", filter_table.NAME, f"{direction}_{tap}")
-            for rule in (item["rule"] for item in objects if item.get("rule", {}).get("comment", "").isdecimal()):
-                packets, size = counters.get(int(rule["comment"]), (0, 0))
-                for counter in (part["counter"] for part in rule["expr"] if "counter" in part):
-                    counters[int(rule["comment"])] = packets + counter["packets"], size + counter["bytes"]
+            add_rule_counters(counters, await list_objects("chain", "bridge", filter_table.NAME, f"{direction}_{tap}"))
         firewall = next((spec.firewall for spec in self._active or () if spec.tap == tap), None)
         if firewall is not None and _has_shared_rules(firewall):
             counters |= self._shared.counters(tap, firewall, await _list_counters())
+        for position, (packets, size) in (await self._routed.dropped(tap)).items():
+            in_bridge = counters.get(position, (0, 0))
+            counters[position] = in_bridge[0] + packets, in_bridge[1] + size
         return counters
 
     async def block_management_ports(self, management: ManagementEndpoints) -> bool:

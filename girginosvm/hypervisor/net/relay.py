@@ -30,6 +30,12 @@ def chains(spec: RoutingSpec, uplink: str, devices: list[str]) -> str:
     return _untracked_chain(spec, [uplink, *devices]) + _reverse_path_chains(spec, devices)
 
 
+def bridge_chains(spec: RoutingSpec) -> str:
+    """Return the definitions for the family bridge. If the uplink is a bridge, that tracks a packet first."""
+    rules = _untracked_rules(spec, 'meta pkttype host iifname != "gvm*"')
+    return chain("relayed", [hook("prerouting", -270), *rules]) if rules else ""
+
+
 def entries(spec: RoutingSpec, devices: list[str]) -> Iterator[Entry]:
     """Yield a routing table for each of the ``cluster_devices``, in which all of IPv6 is behind that device."""
     for device, mark in _device_marks(spec, devices).items():
@@ -38,15 +44,18 @@ def entries(spec: RoutingSpec, devices: list[str]) -> Iterator[Entry]:
 
 
 def _untracked_chain(spec: RoutingSpec, devices: list[str]) -> str:
+    rules = _untracked_rules(spec, f"iifname {one_of(map(_quoted, filter(None, devices)))}")
+    return chain("relayed", [hook("prerouting", -300), *rules]) if rules and any(devices) else ""
+
+
+def _untracked_rules(spec: RoutingSpec, from_outside: str) -> list[str]:
     """The node of the VM sees both directions, and applies its firewall. Packets of this node's guests stay tracked,
     for their own firewalls and for NAT."""
-    from_outside = f"iifname {one_of(map(_quoted, filter(None, devices)))} meta mark & {marks.GUEST:#x} == 0"
-    rules = [
-        f"{from_outside} {family} daddr {one_of(prefixes)} notrack"
+    return [
+        f"{from_outside} meta mark & {marks.GUEST:#x} == 0 {family} daddr {one_of(prefixes)} notrack"
         for version, family in _FAMILIES.items()
         if (prefixes := _prefixes(spec, version, only_remote=True))
     ]
-    return chain("relayed", [hook("prerouting", -300), *rules]) if rules and any(devices) else ""
 
 
 def _reverse_path_chains(spec: RoutingSpec, devices: list[str]) -> str:

@@ -53,7 +53,9 @@ class KernelRouting:
         next_hops = await _next_hops(spec)
         devices = relay.cluster_devices(uplink, next_hops)
         definitions = entries.nftables_definitions(spec)
-        await self._tables.ensure(definitions | {"inet": definitions["inet"] + relay.chains(spec, uplink, devices)})
+        definitions["inet"] += relay.chains(spec, uplink, devices)
+        definitions["bridge"] += relay.bridge_chains(spec)
+        await self._tables.ensure(definitions)
         links = await _links()
         problems = await _ensure_links(spec, links, uplink)
         desired = {
@@ -105,7 +107,8 @@ async def _ensure_entries(desired: dict[Entry, str], links: Links) -> dict[str, 
     """Let the kernel have exactly these entries, each for a bridge. Returns the first error of each bridge."""
     observed = await _observe_entries(links)
     batches: dict[str, dict[str, str]] = {"ip": {}, "ip -6": {}, "bridge": {}}
-    for entry in observed - desired.keys():
+    # The kernel deletes neighbours with the last address of their device, and ip(8) ends its batch at a missing one.
+    for entry in sorted(observed - desired.keys(), key=lambda entry: entry.kind != "neighbour"):
         batches[entry.program][f"{entry.kind} delete {entry.arguments}"] = ""
     for entry, bridge in desired.items():
         if entry not in observed:

@@ -18,6 +18,8 @@ from girginosvm.core.host.network_types import (
     NetworkSpec,
     RoutingSpec,
 )
+from girginosvm.core.host.networks import eui64_address
+from girginosvm.hypervisor.conntrack import masquerading
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
@@ -84,21 +86,32 @@ def _routed_entries(network: NetworkSpec, uplink: str, next_hops: Mapping[str, t
     yield from _gateways(network)
     # Packets for free addresses would go back to the provider. A prefix of IPv6 may be the host's own one too.
     targets = {cidr: route(cidr, kind="unreachable") for cidr in network.cidrs if not cidr.endswith("/64")}
-    for endpoint in network.endpoints:
+    for endpoint in (*network.endpoints, *network.absent):
         via, device = next_hops.get(endpoint.node, ("", ""))
         for own in map(ipaddress.ip_interface, endpoint.addresses):
             target = str(own.network)
+            targets.pop(target, None)
             if not endpoint.node:
-                targets[target] = route(target, device=network.bridge)
-                yield neighbour(str(own.ip), uplink)
+                yield from _route_to_guest(own, endpoint.mac, network.bridge)
             elif via and (":" in via) == (own.version == 6):
-                targets[target] = route(target, via=via, device=device)
-            else:
-                targets[target] = route(target, device=uplink)  # the other node answers for it there
-    # Packets for these end in the bridge, and the host does not answer for them.
-    for own in (ipaddress.ip_interface(text) for endpoint in network.absent for text in endpoint.addresses):
-        targets[str(own.network)] = route(str(own.network), device=network.bridge)
+                yield route(target, via=via, device=device)
+            else:  # the other node answers there, but for one address of a prefix only
+                yield route(str(ipaddress.ip_network(own.ip)), device=uplink)
+                if own.network.num_addresses > 1:
+                    yield route(target, via=str(own.ip), device=uplink)
+    # Packets for absent guests end in the bridge, and the host does not answer for them.
+    for endpoint in (each for each in network.endpoints if not each.node):
+        yield from (neighbour(text.partition("/")[0], uplink) for text in endpoint.addresses)
     yield from targets.values()
+
+
+def _route_to_guest(own: ipaddress.IPv4Interface | ipaddress.IPv6Interface, mac: str, bridge: str) -> Iterator[Entry]:
+    """A prefix gets one next hop: on the link, each packet to an unused address would take an entry of the table of
+    neighbours. The hop is permanent, so it does not matter which addresses the guest has configured."""
+    next_hop = str(eui64_address("fe80::/64", mac)) if own.network.num_addresses > 1 else ""
+    if next_hop:
+        yield neighbour(next_hop, bridge, mac)
+    yield route(str(own.network), via=next_hop, device=bridge)
 
 
 def _vpc_entries(network: NetworkSpec) -> Iterator[Entry]:
@@ -118,13 +131,21 @@ def _vpc_entries(network: NetworkSpec) -> Iterator[Entry]:
 
 def nftables_definitions(spec: RoutingSpec) -> dict[str, str]:
     """The contents of the table, by family."""
-    masquerading, forwarding = [hook("postrouting", 100, "nat")], [hook("forward", -10)]
+    translation, forwarding = [hook("postrouting", 100, "nat")], [hook("forward", -10)]
     for network in spec.networks:
-        if network.kind == "nat":
-            bridge = f'"{network.bridge}"'
-            masquerading.append(f"ip6 saddr {network.cidrs[0]} oifname != {bridge} masquerade")
+        bridge = f'"{network.bridge}"'
+        leaving = f"iifname {bridge} oifname != {bridge}"
+        if network.kind == "routed":
+            forwarding += [
+                rule for family in ("ip", "ip6") for rule in masquerading.host_service_rules(leaving, family)
+            ]
+        elif network.kind == "nat":
+            translation += masquerading.translation_rules(f"ip6 saddr {network.cidrs[0]} oifname != {bridge}")
+            forwarding += masquerading.leaving_rules(leaving, "ip6")
             forwarding.append(f"oifname {bridge} iifname != {bridge} ct state != {{ established, related }} drop")
-    nat = chain("nat6", masquerading) + chain("nat6_forward", forwarding) if len(forwarding) > 1 else ""
+    nat = "".join(
+        chain(name, lines) for name, lines in (("nat6", translation), ("nat6_forward", forwarding)) if lines[1:]
+    )
     vpcs = [network for network in spec.networks if network.kind == "vpc"]
     if not vpcs:
         return {"inet": nat, "arp": "", "bridge": ""}
@@ -170,7 +191,7 @@ def _vpc_gateway_chains(vpcs: list[NetworkSpec]) -> tuple[str, str]:
         "marks": [hook("prerouting", -150), f"{to_gateway} ct mark set {by_bridge(marks.VPC)}", restore],
         "replies": [hook("output", -150, "route"), restore],
         "pings": [hook("prerouting", -100, "nat"), f"iifname . ip daddr {{ {gateways} }} dnat ip to {LINK_GATEWAY}"],
-        "outside": [hook("postrouting", 100, "nat"), f"{is_vpc} masquerade"],
+        "outside": [hook("postrouting", 100, "nat"), *masquerading.translation_rules(is_vpc)],
     }
     arp = chain("input", [hook("input", 0), f"meta mark set {by_bridge(marks.VPC)}"])
     return "".join(chain(name, lines) for name, lines in chains.items()), arp

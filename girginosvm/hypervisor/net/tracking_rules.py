@@ -29,10 +29,10 @@ def zone_chains(firewalls: Iterable[FirewallSpec], tracking: Tracking) -> tuple[
     if not bridges:
         return chains, ""
     if tracking == "nf_conntrack_bridge":
-        chains["zones"].append(f"meta pkttype other ct zone set meta ibrname {zones}")
+        chains["zones"].append(f"meta pkttype != host ct zone set meta ibrname {zones}")
         chains["zones"] += [f'meta ibrname "{name}" ct original zone set {zone}' for name, zone, vpc in bridges if vpc]
         return chains, ""
-    chains["zones"].append(f"meta pkttype other meta mark set meta mark | {marks.BRIDGED:#x}")
+    chains["zones"].append(f"meta pkttype != host meta mark set meta mark | {marks.BRIDGED:#x}")
     state = [
         f"meta mark set meta mark & {0xFFFFFFFF ^ marks.ESTABLISHED ^ marks.BRIDGED:#x}",
         f"ct state established,related meta mark set meta mark | {marks.ESTABLISHED:#x}",

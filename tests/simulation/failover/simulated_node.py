@@ -30,7 +30,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
-from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
+from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
 from girginosvm.hypervisor.lease.driver import HostLeases
@@ -194,6 +194,7 @@ class SimulatedNode:
             devices=FakeDevices(self.state, self.domains),
             bridges=FakeBridges(self.state),
             filter=FakeFilter(self.state),
+            connections=FakeConnections(self.state),
             routing=FakeRouting(self.state),
             neighbours=_CheckedNeighbours(self),
             facts=FakeFacts(self.state),

@@ -13,7 +13,7 @@ from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
-from girginosvm.hypervisor.fake.network import FakeFilter, FakeNeighbours, FakeRouting
+from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
@@ -34,6 +34,7 @@ class Host:
         self.replicas, self.snapshots = drivers.Replicas(state), drivers.Snapshots(state, self.domains)
         self.images, self.seeds = drivers.Images(state), drivers.Seeds(state)
         self.bridges, self.filter, self.facts = FakeBridges(state), FakeFilter(state), FakeFacts(state)
+        self.connections = FakeConnections(state)
         self.routing, self.neighbours = FakeRouting(state), FakeNeighbours(state)
         self.devices, self.guest_agents = FakeDevices(state, self.domains), FakeGuestAgents(state, self.domains)
         self.firmware = FakeFirmwareStates(state, self.domains)

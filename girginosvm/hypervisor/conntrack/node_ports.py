@@ -1,0 +1,87 @@
+"""The nftables rules that keep the ports of a node out of the table of connections. Pure.
+
+So the node accepts connections also when that table is full, and no entry of a guest can match their packets. The
+node's own connections to others stay tracked, since a firewall of the host lets their answers in by their entry.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.host.connection_types import TrackingSpec
+from girginosvm.core.host.network_types import VXLAN_PORT
+from girginosvm.hypervisor.conntrack.masquerading import FIRST_PORT, LAST_PORT
+from girginosvm.hypervisor.net.nftables import chain, hook, one_of
+
+_CENTER_PORT: Final = 1997
+_DRBD_PORTS: Final = "7789-7988"
+# The source port of the packet that an ICMP error is about. Path MTU discovery needs these errors, and a firewall of
+# the host would drop them as invalid.
+_TOO_LARGE: Final = {
+    "ip": "icmp type destination-unreachable @th,224,16",
+    "ip6": "icmpv6 type packet-too-big @th,384,16",
+}
+_UNFRAGMENTED: Final = {"ip": "ip frag-off & 0x3fff == 0", "ip6": "exthdr frag missing"}
+
+
+def inet_definitions(spec: TrackingSpec) -> str:
+    """Return the definitions for the family inet.
+
+    If the host redirects another port to one of ours, such as 443 to the panel, the answers need their entries. The
+    first such packet puts our port into a set, and its answers are tracked from then on."""
+    text = _translation_guard(spec)
+    if not spec.address:
+        return text
+    family, ports = _family(spec), _tcp_ports(spec)
+    own = f'oifname != "lo" {family} saddr {spec.address}'
+    leaving = [f"{own} tcp sport {ports} tcp sport != @redirected notrack", f"{own} udp sport {spec.raft_port} notrack"]
+    if nodes := _nodes(spec):
+        to_node = f"{own} {family} daddr {nodes}"
+        leaving += [f"{to_node} tcp sport {_DRBD_PORTS} notrack", f"{to_node} udp dport {VXLAN_PORT} notrack"]
+    redirected = f"ct status dnat {family} daddr {spec.address} tcp dport {ports} add @redirected {{ tcp dport }}"
+    return (
+        f"{text}  set redirected {{ type inet_service; flags dynamic; size 16; }}\n"
+        + chain("node_arriving", [hook("prerouting", -300), *_arriving_rules(spec)])
+        + chain("node_redirected", [hook("input", -100), redirected])
+        + chain("node_leaving", [hook("output", -300), *leaving])
+    )
+
+
+def bridge_definitions(spec: TrackingSpec) -> str:
+    """Return the definitions for the family bridge: if the node's address is on a bridge, that tracks packets first."""
+    if not spec.address:
+        return ""
+    whole = f"meta pkttype host {_UNFRAGMENTED[_family(spec)]}"
+    return chain("node_arriving", [hook("prerouting", -270), *(f"{whole} {rule}" for rule in _arriving_rules(spec))])
+
+
+def _arriving_rules(spec: TrackingSpec) -> list[str]:
+    family, ports = _family(spec), _tcp_ports(spec)
+    matches = [f"tcp dport {ports}", f"udp dport {spec.raft_port}", f"{_TOO_LARGE[family]} {ports}"]
+    if nodes := _nodes(spec):
+        between_nodes = (f"tcp dport {_DRBD_PORTS}", f"udp dport {VXLAN_PORT}")
+        matches += [f"{family} saddr {nodes} {match}" for match in between_nodes]
+        matches.append(f"{_TOO_LARGE[family]} {_DRBD_PORTS}")
+    return [f"{family} daddr {spec.address} {match} notrack" for match in matches]
+
+
+def _translation_guard(spec: TrackingSpec) -> str:
+    """The settings may put a port of the node among those that masquerading gives to guests."""
+    ports = [port for port in (spec.api_port, spec.raft_port) if FIRST_PORT <= port <= LAST_PORT]
+    if not ports:
+        return ""
+    rule = f"ct status snat ct direction original meta l4proto {{ tcp, udp }} th sport {one_of(ports)} drop"
+    return chain("node_ports_taken", [hook("postrouting", 105), rule])
+
+
+def _family(spec: TrackingSpec) -> str:
+    return "ip6" if ":" in spec.address else "ip"
+
+
+def _tcp_ports(spec: TrackingSpec) -> str:
+    return one_of(sorted((spec.api_port, spec.raft_port, _CENTER_PORT)))
+
+
+def _nodes(spec: TrackingSpec) -> str:
+    nodes = [node for node in spec.nodes if (":" in node) == (":" in spec.address)]
+    return one_of(nodes) if nodes else ""

@@ -1,0 +1,42 @@
+"""What guests put into the tables of their host's kernel is limited, and ends with their VM."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from tests.support import connection_scenarios, packet_scenarios
+from tests.support.lab.kernel_host import KernelHosts
+from tests.support.lab.lab_node import CHECKOUT
+
+pytestmark = pytest.mark.host
+NAMES = [scenario.__name__ for scenario in packet_scenarios.SCENARIOS]
+
+
+@pytest.mark.parametrize("scenario", connection_scenarios.SCENARIOS)
+def test_scenario_passes(scenario):
+    packet_scenarios.run(scenario, has_services=False)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("scenario", packet_scenarios.SCENARIOS)
+def test_scenario_passes_beside_firewalld(scenario):
+    packet_scenarios.run(scenario, has_services=True)
+
+
+@pytest.mark.lab
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("options", "names"),
+    [
+        pytest.param([], NAMES, id="all"),
+        *(pytest.param(["--firewalld"], [name], id=f"{name}-firewalld") for name in NAMES),
+    ],
+)
+def test_scenarios_pass_with_connection_tracking_of_bridges(options, names):
+    """The kernel has nf_conntrack_bridge, as AlmaLinux does. In an emulated host, firewalld needs minutes."""
+    with KernelHosts(1, memory_mib=1536) as machines:
+        command = ("env", "-C", CHECKOUT, sys.executable, "-m", packet_scenarios.__name__, *options, *names)
+        done = machines.hosts[0].run(*command, timeout=1400)
+    assert done.stdout.split() == names, done.stderr

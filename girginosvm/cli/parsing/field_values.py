@@ -42,8 +42,8 @@ def _convert(field: CommandField, text: str) -> Any:
     field_type = field.get("item") or field["type"]
     if field.get("file") == field["flag"]:
         document = _read_document(text)
-        if field["flag"] == "user-data" and not document.strip():  # `vm cloud-init set --file` clears it that way
-            raise ValueError("the file is empty; fill it, or leave the option out")
+        if field["name"] == "user_data" and not document.strip():
+            raise ValueError("the file is empty; user-data that does nothing is the line #cloud-config")
         return document
     if any("\ud800" <= letter <= "\udfff" for letter in text):
         raise ValueError("the text does not match the encoding of this terminal")

@@ -14,6 +14,7 @@ from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import facts
+from girginosvm.features.firewall.size_limit import oversized_firewalls
 from girginosvm.features.ha.queries import all_protections
 from girginosvm.features.image import service as images
 from girginosvm.features.membership import service as members
@@ -40,6 +41,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     failover: facts.Failover | None = None
     failed_networks: tuple[facts.Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()
+    oversized_firewalls: tuple[tuple[str, int], ...] = ()
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()
     unknown_images: tuple[str, ...] = ()
@@ -70,6 +72,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             failover=failover_facts(reader, host_stats.system_uuid()),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             networks_without_dns=_networks_without_dns(reader, context),
+            oversized_firewalls=oversized_firewalls(reader),
             image_count=None if config.witness else len(files),
             missing_images=tuple(name for name, file in files if not context.image_path(file).exists()),
             unknown_images=tuple(

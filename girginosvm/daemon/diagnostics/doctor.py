@@ -153,6 +153,7 @@ class Doctor:
             failover=tables.failover,
             failed_networks=tables.failed_networks,
             networks_without_dns=tables.networks_without_dns,
+            oversized_firewalls=tables.oversized_firewalls,
             image_count=tables.image_count,
             missing_images=tables.missing_images,
             unknown_images=tables.unknown_images,

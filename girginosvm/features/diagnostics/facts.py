@@ -200,6 +200,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     failover: Failover | None = None  # None: the cluster has no replicated disks
     failed_networks: tuple[Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
+    oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()  # without their file on this node
     unknown_images: tuple[str, ...] = ()  # files that belong to no image of the cluster

@@ -118,6 +118,8 @@ MESSAGES: Final = {
     "network.ok": "all networks are set up on this node",
     "network.no-dns": "network {name} has only IPv6, and this node knows no name server with IPv6 for its guests",
     "network.problem": "network {name} is not set up on this node: {why}",
+    "network.large-firewall": "the firewalls of these VMs are over the limit, and cannot grow: {names}; "
+    "the largest has {size} addresses and ports",
     "images.lost-one": "the file of 1 image is missing on this node: {names}",
     "images.lost": "the files of {count} images are missing on this node: {names}",
     "images.unknown": "image files on this node that belong to no image of the cluster ({count}): {names}",
@@ -195,6 +197,7 @@ ADVICE: Final = {
     "pool": "girginosvm storage pool list; girginosvm storage disk list",
     "network.no-dns": "add one to /etc/resolv.conf of this node, or create the network again with --dns",
     "network": "girginosvm net show {name}",
+    "network.large-firewall": "girginosvm fw show {name}; combine addresses into networks, or remove rules",
     "images.unknown": "girginosvm vm list --foreign shows VMs that may need them; delete the files if none does",
     "images": "girginosvm image list; to download it again: girginosvm image rm NAME; girginosvm image pull NAME",
     "ports": "ss -ltnp 'sport = :{port}'",

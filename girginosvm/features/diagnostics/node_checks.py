@@ -239,7 +239,7 @@ def _check_pool(pool: PoolReport) -> Check:
 
 
 def check_networks(facts: Facts) -> list[Check]:
-    """Every network is set up on this node, and its guests get a name server."""
+    """Every network is set up on this node, its guests get a name server, and no firewall is over its limit."""
     if facts.failed_networks is None:
         return []
     results = [
@@ -250,6 +250,11 @@ def check_networks(facts: Facts) -> list[Check]:
         check_result("network", "warn", "network.no-dns", "network.no-dns", name=name)
         for name in facts.networks_without_dns
     ]
+    if facts.oversized_firewalls:
+        largest, size = max(facts.oversized_firewalls, key=lambda firewall: firewall[1])
+        names = ", ".join(name for name, _ in facts.oversized_firewalls)
+        code = "network.large-firewall"
+        results.append(check_result("network", "warn", code, code, names=names, name=largest, size=size))
     return results or [check_result("network", "ok", "network.ok")]
 
 

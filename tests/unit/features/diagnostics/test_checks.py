@@ -246,6 +246,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
         "network lab is not set up on this node: eth7 exists",
     ),
     ({"networks_without_dns": ("six",)}, "network", "warn", "network six has only IPv6"),
+    ({"oversized_firewalls": (("db", 21_000), ("web", 36_009))}, "network", "warn", "db, web; the largest has 36,009"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),
     (replication(next_boot_problem="no module"), "replication", "warn", "after the next reboot"),
     (replication(separated=("web01",)), "replication", "warn", "not equal: web01"),

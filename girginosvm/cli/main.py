@@ -69,6 +69,8 @@ class CommandLine:
             )
         except SystemExit as end:  # argparse has printed the help
             return int(end.code or 0)
+        for warning in getattr(invocation.options, "_warnings", ()):
+            self._console.print_message(f"{self._console.prog}: {warning}")
         if command["kind"] == "local":
             return self._run_local(invocation)
         try:

@@ -28,6 +28,7 @@ _CHOICES: Final = {
     "acceleration": ("kvm", "tcg"),
     "agent": _BOOLEANS,
     "ours": _BOOLEANS,
+    "restart_needed": _BOOLEANS,
 }
 # The fields that are numbers, with the lowest value that a VM can have.
 _LOWEST: Final = {"vcpu": 1, "memory_mb": 1, "disk_gb": 0}

@@ -524,6 +524,7 @@ export default {
   "cannot migrate VM {name} yet: its last request has not been carried out": "{name} sanal makinesi henüz taşınamıyor: son isteği daha yerine getirilmedi",
   "cannot migrate VM {name}: its node {node} is unreachable": "{name} sanal makinesi taşınamıyor: bulunduğu {node} düğümüne erişilemiyor",
   // features/network
+  "the name of a project must not contain a line break, a tab or another control character": "proje adı satır sonu, sekme ya da başka bir kontrol karakteri içeremez",
   "network {network} does not consist of single addresses": "{network} ağı tekil adreslerden oluşmuyor",
   "cannot delete network {name}: {reason}": "{name} ağı silinemiyor: {reason}",
   "network {name} already exists, on bridge {bridge}": "{name} ağı zaten var, {bridge} köprüsünde",
@@ -637,6 +638,11 @@ export default {
   "the copy {backing} is missing; its storage pool may not be mounted": "{backing} kopyası yok; depolama havuzu bağlanmamış olabilir",
   "cannot find the address of {host}: {reason}": "{host} sunucusunun adresi bulunamıyor: {reason}",
   // features/schedule
+  "{name}= is not supported; write only the times, in UTC": "{name}= desteklenmiyor; yalnızca zamanları, UTC olarak yazın",
+  "random times with ~ are not supported; choose a fixed one": "~ ile rastgele zaman desteklenmiyor; sabit bir zaman seçin",
+  "{form} is not supported; write five fields, or one of {forms}": "{form} desteklenmiyor; beş alan ya da şunlardan birini yazın: {forms}",
+  "nothing may follow {form}": "{form} ifadesinden sonra başka bir şey yazılamaz",
+  "the step {step} of the {name} is larger than {count}: a step counts only within its field": "{name} alanındaki {step} adımı {count} değerinden büyük: adım yalnızca kendi alanı içinde sayılır",
   "--keep is for snapshots only": "--keep yalnızca anlık görüntüler içindir",
   "the disks of VM {name} cannot have snapshots": "{name} sanal makinesinin disklerinin anlık görüntüsü alınamaz",
   "VM {name} has {max_schedules} schedules, which is the limit": "{name} sanal makinesinin {max_schedules} zamanlaması var; sınıra ulaşıldı",

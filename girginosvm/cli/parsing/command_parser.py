@@ -12,7 +12,7 @@ from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import usage_error
 from girginosvm.cli.parsing import aliases
 from girginosvm.cli.parsing.field_values import converter, is_secret, parse_seconds
-from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreOnce, StoreOnceNotEmpty
+from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreLast, StoreOnce, StoreOnceNotEmpty
 from girginosvm.core.parsing.text import fold_case
 
 # A value has to be a whole number of the unit.
@@ -245,6 +245,8 @@ def _add_option(
             settings["metavar"] = _metavar(field)
     if field["type"] == "list":
         settings["action"] = "append"
+    elif field["flag"] == "memory":  # scripts override a default in this way; it selects nothing, and can be undone
+        settings["action"] = StoreLast
     elif field["name"] == "filter":
         settings["action"] = JoinWithCommas
     elif field["type"] != "bool" and may_be_empty(command, field):

@@ -40,6 +40,17 @@ class StoreOnceNotEmpty(StoreOnce):
         super().__call__(parser, options, value, flag)
 
 
+class StoreLast(argparse.Action):
+    """Stores the last value of an option. If that replaces another one, it adds a line to ``_warnings``."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, options: argparse.Namespace, value: Any, flag: str | None = None
+    ) -> None:
+        if getattr(options, self.dest, None) not in (None, value):
+            options._warnings = [*getattr(options, "_warnings", ()), f"{flag} is given twice; the last value counts"]
+        setattr(options, self.dest, value)
+
+
 class OnOrOff(argparse.BooleanOptionalAction):
     """Provides ``--name`` and ``--no-name``, and refuses the two together."""
 

@@ -22,8 +22,13 @@ PROCESSOR: Final = HostProcessor(
 
 
 def host_processor(state: FakeHostState) -> HostProcessor:
-    """Return what this fake host offers to guests."""
-    return msgspec.convert({**msgspec.to_builtins(PROCESSOR), **state.section("processor")}, HostProcessor)
+    """Return what this fake host offers to guests. Vendor and acceleration agree with the section ``facts``."""
+    facts = state.section("facts")
+    from_facts = {
+        "vendor": "AMD" if "AMD" in facts.get("cpu_model", "") else PROCESSOR.vendor,
+        "acceleration": facts.get("acceleration", PROCESSOR.acceleration),
+    }
+    return msgspec.convert(msgspec.to_builtins(PROCESSOR) | from_facts | state.section("processor"), HostProcessor)
 
 
 def defined_processor(state: FakeHostState, spec: DomainSpec, before: GuestProcessor | None) -> GuestProcessor:

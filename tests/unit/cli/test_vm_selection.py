@@ -57,7 +57,16 @@ def test_exception_that_applies_to_nothing_is_refused(agent: Any, run_cli: Calla
 @pytest.mark.parametrize(
     "text",
     [
-        *("tags!=prod", "node!=n2", "state!=Stopped", "desired!=off", "agent!=true", "ours=true", "name~web-"),
+        *(
+            "tags!=prod",
+            "node!=n2",
+            "state!=Stopped",
+            "desired!=off",
+            "agent!=true",
+            "restart_needed!=true",
+            "ours=true",
+            "name~web-",
+        ),
         *("vcpu>1", "disk_gb>0", "memory_mb<=8192", "created_at>2026-01-31", "created_at>1769860800000"),
     ],
 )

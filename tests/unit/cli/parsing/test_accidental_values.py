@@ -17,7 +17,7 @@ def test_no_option_of_any_command_drops_one_of_two_values(monkeypatch: pytest.Mo
         Path(name).write_text(name)
     for command in ALL:
         for field in command["fields"]:
-            if field["type"] in ("list", "bool") or field["name"] in ("filter", *command["positionals"]):
+            if field["type"] in ("list", "bool") or field["name"] in ("filter", "memory_mb", *command["positionals"]):
                 continue
             flag, values = f"--{field['flag']}", field.get("choices", ["1", "2"])
             if len(values) > 1:
@@ -46,6 +46,12 @@ def test_two_values_of_one_option_are_refused(line: str) -> None:
     with pytest.raises(CliError, match=r"is given twice|contradict") as caught:
         parse_line(line)
     assert caught.value.exit_code == 2
+
+
+def test_later_memory_size_overrides_with_a_warning(agent: Any, run_cli: Callable[..., Any]) -> None:
+    result = run_cli("vm set a --memory 64 --memory 2G")
+    assert agent.requests[0].json == {"memory_mb": 2048}
+    assert "--memory is given twice; the last value counts" in result.stderr
 
 
 def test_same_value_may_be_repeated() -> None:

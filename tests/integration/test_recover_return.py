@@ -110,10 +110,10 @@ def test_other_survivor_is_told_to_rejoin(start_node: StartNode) -> None:
     fourth = start_node("n4").ready()
     join(fourth, first, "n4")
     wait_for_voters(fourth, 3)
-    fourth.stop()  # otherwise it can get a last entry that n3 lacks, and n3 then must not recover
-    create_token(third, "later")
+    # If n4 gets a last entry that n3 lacks, n3 must not recover. So n3 is the one that writes the last entries.
+    third.call("POST", "/v1/membership/lead", {"node": "n3", "order": "first"})
+    third.wait_for("/v1/membership", lambda cluster: cluster["leader"] == "n3")
     stop_others(third, first, second)
-    fourth = start_node("n4", again=True)
     third.wait_until(lambda: recovery_preview(third)["rejoin"] == ["n4"], "n4 to be reached")
     answer = recover(third, "n1", "n2")
     assert answer["command"] == "girginosvm membership token create"

@@ -15,6 +15,7 @@ from girginosvm.features.ha.policy import change_vm
 from girginosvm.features.migration.start import start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica.failover_policy import load_policy
+from girginosvm.features.replica.failures import BOOT_WAIT
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -26,7 +27,8 @@ MAX_MOVES: Final = 2
 RETRY_FOR_MS: Final = 30_000
 _FAILED_STARTS: Final = f"""SELECT * FROM (
   SELECT vm.id, vm.generation, ifnull(h.start_moves, 0) AS moves, coalesce(nullif(f.problem, ''),
-    (SELECT nullif(problem, '') FROM replica_found WHERE vm = vm.id AND node = vm.node AND is_primary = 0),
+    (SELECT nullif(problem, '') FROM replica_found WHERE vm = vm.id AND node = vm.node AND is_primary = 0
+      AND problem_code <> '{BOOT_WAIT}'),
     (SELECT min(problem) FROM vm_nic JOIN network_problem p USING (network) WHERE vm = vm.id AND p.node = vm.node)
   ) AS problem
   FROM replica_set s JOIN vm ON vm.id = s.vm JOIN vm_found f ON f.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id

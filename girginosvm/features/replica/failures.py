@@ -52,7 +52,7 @@ def describe_boot_wait(vm_name: str, seconds: int) -> HostError:
         seconds=seconds,
         vm=vm_name,
     )
-    return HostError(BOOT_WAIT, detail)
+    return HostError("replica-not-ready", detail)
 
 
 def describe_failure(failure: Failure, vm_name: str) -> HostError:

@@ -25,7 +25,7 @@ _EVENTS_OF_NODES = {
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
     *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained"),
-    *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.migration-asked"),
+    *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.start-failed", "vm.migration-asked"),
 }
 _EVENTS_OF_SCHEDULES = {
     *("schedule.failed", "schedule.missed", "vm.start-asked", "vm.stop-asked", "vm.reboot-asked"),

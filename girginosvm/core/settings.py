@@ -32,6 +32,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # The IP address at which other nodes reach this one; empty: the first address of the host.
     address: str = ""
     raft_port: Port = 1995
+    # The ports between nodes accept the addresses of members only.
+    members_only: bool = True
     # Where a center answers a CA that issues a certificate. CAs connect to port 80 (RFC 8555, 8.3), which may be
     # forwarded.
     acme_port: Port = 80

@@ -82,6 +82,13 @@ def test_raft_is_open_while_a_member_is_missing_and_is_never_closed_for_long(lab
     assert [entry["elem"]["timeout"] for entry in listing[-1]["set"]["elem"]] == [60]
 
 
+def test_setting_opens_the_ports_again(lab):
+    first = lab.nodes[0]
+    first.context.settings = msgspec.structs.replace(first.context.settings, members_only=False)
+    lab.reconcile()
+    assert open_ports(lab.outside, first, first.address) == [RAFT, API, DRBD, MIGRATION]
+
+
 def test_single_node_leaves_the_ports_to_other_programs(new_lab):
     lab = new_lab(has_services=False)
     lab.reconcile()

@@ -46,6 +46,7 @@ def samples(root: Path) -> Values:
         "bind": "127.0.0.1",
         "port": free_port(),
         "raft_port": free_port(),
+        "members_only": False,
         "acme_port": free_port(),
         "witness": True,
         "uplink": "eth0.100",

@@ -103,6 +103,6 @@ def load_management(reader: Reader, context: NodeContext) -> tuple[ManagementEnd
     management = ManagementEndpoints(
         addresses=all_node_addresses(reader),
         ports=tuple(sorted({settings.port, settings.raft_port, *(port for _, port in endpoints)})),
-        raft_port=settings.raft_port if has_peers else 0,
+        raft_port=settings.raft_port if has_peers and settings.members_only else 0,
     )
     return management, frozenset(adopted)

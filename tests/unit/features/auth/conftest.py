@@ -70,8 +70,8 @@ class SignIn:
         verifier = self.service._password_verifier
         original = verifier.verify
 
-        async def verify(account: Account | None, password: str) -> bool:
-            is_correct = await original(account, password)
+        async def verify(account: Account | None, password: str, address: str) -> bool:
+            is_correct = await original(account, password, address)
             if is_correct:
                 verifier.verify = original
                 for change in changes:

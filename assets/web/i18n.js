@@ -67,6 +67,12 @@ export function findText(key) {
   return catalogue[key] ?? null;
 }
 
+/** Whether a text whose key matches `keys`, or the translation of an error, contains this lower-case word. */
+export function occursInTexts(word, keys) {
+  const texts = Object.entries(catalogue).flatMap(([key, text]) => (keys.test(key) ? text : []));
+  return [...texts, ...(errorTexts[current]?.values() ?? [])].some((text) => text.toLowerCase().includes(word));
+}
+
 /** The text for a code and its values; null if this page does not know the code. Then the English text is shown. */
 export function translate(key, values = {}) {
   return fillMessage(findText(key), values);

@@ -7,8 +7,8 @@ const groupCopies = (items) =>
 
 const withIds = (idOf) => (items) => items.map((item) => ({ ...item, id: idOf(item) }));
 
-export const MAX_DECISIONS = 200;
-const MAX_OPERATIONS = 200;
+/** Of a log, the store has only this many rows. */
+export const NEWEST_ROWS = 200;
 // By name: path, query, and what makes the rows out of the items, if they are not the same.
 const LISTS = {
   vms: ["/v1/vms", { foreign: "true", sort: "name" }],
@@ -24,13 +24,13 @@ const LISTS = {
   replicas: ["/v1/replicas", { sort: "vm" }, groupCopies],
   failover: ["/v1/ha/summary"],
   protections: ["/v1/ha/vms", { sort: "vm" }],
-  decisions: ["/v1/ha/history", { sort: "-id", limit: String(MAX_DECISIONS) }],
+  decisions: ["/v1/ha/history", { sort: "-id", limit: String(NEWEST_ROWS) }],
   plans: ["/v1/plans", { sort: "vcpu" }, withIds((plan) => plan.name)],
   numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
-  operations: ["/v1/operations", { sort: "-created_at", limit: String(MAX_OPERATIONS) }],
-  events: ["/v1/events", { sort: "-index", limit: "200" }],
+  operations: ["/v1/operations", { sort: "-created_at", limit: String(NEWEST_ROWS) }],
+  events: ["/v1/events", { sort: "-index", limit: String(NEWEST_ROWS) }],
 };
 // These answer with one object. It becomes the row `cluster`.
 const SINGLE_ROWS = ["failover"];
@@ -44,6 +44,7 @@ const LISTS_BY_TABLE = {
   vm_foreign: ["vms"],
   vm_disk: ["vms", "pools"],
   vm_nic: ["vms"],
+  vm_restart: ["vms"],
   vm_pinning: ["numa"],
   plan: ["plans"],
   node: ["nodes"],
@@ -90,6 +91,7 @@ const kinds = new Map(
     {
       rows: new Map(),
       loaded: false,
+      hasOlder: false,
       problem: null,
       listeners: new Set(),
       timer: 0,
@@ -114,7 +116,9 @@ export async function fetchRow(name, id) {
   const [row = null] = await fetchAll(path, { filter: `id=${id}`, limit: "1" });
   return row;
 }
-/** Whether a list is loaded, and its last problem. */
+/** The path and the query with which a list is loaded. */
+export const listRequest = (name) => LISTS[name];
+/** Whether a list is loaded, its last problem, and whether the server may have older rows. */
 export const loadState = (name) => kinds.get(name);
 
 /**
@@ -164,7 +168,8 @@ async function load(name) {
       : UNPAGED.includes(name)
         ? (await get(path)).items
         : await fetchAll(path, query, (rows) => isFirst && !combine && replaceRows(kind, rows, true));
-    if (name === "operations") items.push(...(await batchesBeyond(items)));
+    kind.hasOlder = Boolean(query?.limit) && items.length >= NEWEST_ROWS;
+    if (name === "operations" && kind.hasOlder) items.push(...(await operationsBeyond(items)));
     const hadProblem = Boolean(kind.problem);
     kind.problem = null;
     replaceRows(kind, combine ? combine(items) : items);
@@ -180,11 +185,14 @@ async function load(name) {
   kind.changedWhileLoading.clear();
 }
 
-/** The operations of a batch's VMs can fill the list. They have the time of the batch, which has to stay in it. */
-async function batchesBeyond(operations) {
-  if (operations.length < MAX_OPERATIONS) return [];
-  const oldest = operations.at(-1).created_at;
-  return fetchAll(LISTS.operations[0], { filter: `noun=batch,created_at=${oldest}` });
+/**
+ * What has to stay in a full list of operations: all that are running, and a batch whose VMs' operations, which have
+ * its time, fill the list.
+ */
+async function operationsBeyond(operations) {
+  const filters = [`noun=batch,created_at=${operations.at(-1).created_at}`, "state=running"];
+  const lists = await Promise.all(filters.map((filter) => fetchAll(LISTS.operations[0], { filter })));
+  return lists.flat();
 }
 
 function replaceRows(kind, items, partial = false) {

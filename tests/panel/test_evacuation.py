@@ -95,7 +95,8 @@ def test_host_that_the_quorum_needs_is_not_simply_switched_off(open_page: Any, d
     nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)
     daemon.fake.unreachable = {"n3"}
     page = open_page("#/nodes/n2/evacuation")
-    expect(page.locator(".verdict")).to_contain_text("Without n2 the cluster has no quorum")
+    expect(page.locator(".verdict b")).to_have_text("Do not switch n2 off: the cluster would lose its quorum.")
+    expect(page.locator(".verdict")).not_to_contain_text("You can switch")
     expect(page.locator(".verdict").get_by_role("button", name="Prepare for shutdown…")).to_be_visible()
     daemon.fake.unreachable = {"n2"}
     expect(page.locator(".verdict")).to_have_text("n2 is unreachable. As far as is known, no VM is running on it.")

@@ -132,3 +132,15 @@ def test_vm_whose_own_copy_has_failed_is_degraded_and_its_copy_can_be_attached(o
     page.get_by_role("alertdialog").get_by_role("button", name="Attach the copy").click()
     expect(page.get_by_role("alertdialog")).to_have_count(0)
     assert last_command(daemon) == ("POST", "/v1/replicas/reconnect", {"vm": ON_N3})
+
+
+def test_older_decisions_are_loaded_on_request(open_page: Any, daemon: Any) -> None:
+    vm, reason = daemon.fake.rows["vms"][ON_N3], message("ha.connected", node="n3")
+    decisions = [decision_row(number, vm, "none", reason) for number in range(1, 231)]
+    daemon.fake.rows["decisions"] = {decision["id"]: decision for decision in decisions}
+    page = open_page("#/replicas")
+    page.get_by_role("link", name="Decisions").click()
+    expect(page.locator(".decisions li")).to_have_count(200)
+    page.get_by_role("button", name="Load older").click()
+    expect(page.locator(".decisions li")).to_have_count(230)
+    expect(page.get_by_role("button", name="Load older")).to_have_count(0)

@@ -158,6 +158,20 @@ def test_palette_takes_text_before_its_actions_arrive(open_cold: Any) -> None:
     expect(page.get_by_role("option").first).to_contain_text("Reboot")
 
 
+def test_palette_finds_vms_that_arrive_after_its_actions(open_cold: Any) -> None:
+    page = open_cold()
+    held = hold(page, "v1/vms?*")
+    page.reload()
+    page.wait_for_selector("main h1", state="attached")
+    page.keyboard.press("Control+k")
+    page.keyboard.type("reboot")
+    page.evaluate("import('./pages/palette_actions.js').then(() => new Promise((done) => setTimeout(done)))")
+    expect(page.locator(".no-results")).to_be_visible()
+    page.unroute("**/v1/vms?*")  # this lets the held requests go on
+    expect(page.get_by_role("option").first).to_contain_text("Reboot")
+    assert held
+
+
 @pytest.mark.parametrize(("width", "scheme", "locale"), LOOKS)
 def test_page_that_cannot_be_loaded_offers_to_try_again(open_cold: Any, width: int, scheme: str, locale: str) -> None:
     page = open_cold(width=width, scheme=scheme, locale=locale)

@@ -68,7 +68,10 @@ class FakeFailover:
         is_history = request.match_info["kind"] == "history"
         rows = self.cluster.rows["decisions" if is_history else "protections"]
         items = [rows[key] for key in sorted(rows, reverse=is_history)]
-        return web.json_response({"items": items, "next": "", "applied_index": self.cluster.index})
+        start = int(request.query.get("cursor") or 0)
+        end = start + int(request.query.get("limit", 50))
+        following = str(end) if end < len(items) else ""
+        return web.json_response({"items": items[start:end], "next": following, "applied_index": self.cluster.index})
 
     async def switch(self, request: web.Request) -> web.Response:
         self.armed, self.switched_by = request.match_info["verb"] == "arm", "operator"

@@ -1,5 +1,6 @@
 // How full something is, and where its limit is; and the VMs of a node, as a small square each.
-import { mebibytes, number, t } from "../i18n.js";
+import { memoryInUse } from "../host_load.js";
+import { bytes, mebibytes, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { bar, h } from "./dom.js";
 import { vmState } from "./status.js";
@@ -16,13 +17,37 @@ export function capacityBar(used, total, line, label) {
   return bar(share, usageLevel(share, line), t("bar", { label, n: Math.round(share * 100) }), line);
 }
 
-/** The memory of nodes that is allocated to VMs: a text and a bar. */
+/** The memory of nodes that is provisioned for VMs: a text and a bar. */
 export function memoryUse(nodes) {
   const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
   const [used, total, reserved] = ["memory_used_mb", "memory_mb", "memory_reserve_mb"].map(sum);
   return [
-    h("span", {}, t("of", { used: mebibytes(used), all: mebibytes(total) })),
-    capacityBar(used, total, 1 - reserved / (total || 1), t("col.memory")),
+    h("span", { title: t("col.provisioned") }, t("of", { used: mebibytes(used), all: mebibytes(total) })),
+    capacityBar(used, total, 1 - reserved / (total || 1), t("col.provisioned")),
+  ];
+}
+
+/** The provisioned memory of nodes, and below it the measured one, if that is known. */
+export function memoryCapacity(nodes) {
+  const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
+  const [provisioned, total, reserved] = ["memory_used_mb", "memory_mb", "memory_reserve_mb"].map(sum);
+  const inUse = memoryInUse(nodes);
+  return [
+    capacity(
+      t("col.provisioned"),
+      mebibytes(provisioned),
+      mebibytes(total),
+      capacityBar(provisioned, total, 1 - reserved / total, t("col.provisioned")),
+      t("node.memory", { free: mebibytes(Math.max(0, total - reserved - provisioned)), kept: mebibytes(reserved) }),
+    ),
+    inUse !== null &&
+      capacity(
+        t("col.in-use"),
+        bytes(inUse),
+        mebibytes(total),
+        capacityBar(inUse / 2 ** 20, total, 1, t("col.in-use")),
+        t("node.in-use"),
+      ),
   ];
 }
 

@@ -18,10 +18,10 @@ const percent = (value) =>
 const formatTime = (seconds, parts) =>
   new Intl.DateTimeFormat(language(), { hourCycle: "h23", ...parts }).format(seconds * 1000);
 
-// `least`: the lowest top of the axis, so that noise does not look like load.
+// `least`: the lowest top of the axis, so that noise does not look like load. Memory ends at its size.
 const CHARTS = [
   { title: "graph.cpu", fields: ["cpu_percent"], format: percent, least: 100 },
-  { title: "graph.memory", fields: ["memory_bytes"], format: size, least: 2 ** 26, steps: BYTE_STEPS },
+  { title: "graph.memory", fields: ["memory_bytes"], format: size, least: 2 ** 26, isMemory: true, steps: BYTE_STEPS },
   { title: "graph.disk", fields: ["read_bytes_s", "written_bytes_s"], format: rate, least: 2 ** 16, steps: BYTE_STEPS },
   { title: "graph.network", fields: ["received_bytes_s", "sent_bytes_s"], format: rate, least: 2 ** 12, steps: BYTE_STEPS },
 ];
@@ -41,7 +41,11 @@ function timeLabels(plot, times, axis, space, step) {
   return times.map((seconds) => formatTime(seconds, parts));
 }
 
-function plotOptions({ fields, format, least, steps }, probe) {
+function plotOptions({ fields, format, least, steps, isMemory }, probe, memoryBytes) {
+  const top = (max) => {
+    const limit = (isMemory && memoryBytes()) || least;
+    return max > limit ? max * 1.1 : limit;
+  };
   const colour = (token) => () => colourOf(probe, token);
   const font = `12px ${getComputedStyle(probe).fontFamily}`;
   const axis = { font, stroke: colour("--ink-faint"), ticks: { show: false }, grid: { stroke: colour("--hair"), width: 1 } };
@@ -55,7 +59,7 @@ function plotOptions({ fields, format, least, steps }, probe) {
     width: 300,
     height: HEIGHT,
     cursor: { y: false, drag: { x: false, y: false } },
-    scales: { y: { range: (plot, min, max) => [0, max > least ? max * 1.1 : least] } },
+    scales: { y: { range: (plot, min, max) => [0, top(max)] } },
     axes: [
       { ...axis, size: 28, space: 70, values: timeLabels },
       { ...axis, size: 80, space: 24, values: (plot, values) => values.map(format), ...(steps && { incrs: steps }) },
@@ -77,11 +81,11 @@ function plotOptions({ fields, format, least, steps }, probe) {
 /** Returns a function that fills an element with the charts, and returns {show(metrics), end()}. */
 export async function loadCharts() {
   const { default: Plot } = await loadLibrary("uPlot", "uplot/uPlot.esm.js", "uplot/uPlot.min.css");
-  return (grid) => {
+  return (grid, memoryBytes) => {
     const probe = grid.appendChild(h("span", { hidden: true }));
     const plots = CHARTS.map((chart) => {
       const figure = grid.appendChild(h("figure", {}, h("figcaption", {}, t(chart.title))));
-      return new Plot(plotOptions(chart, probe), [[], ...chart.fields.map(() => [])], figure);
+      return new Plot(plotOptions(chart, probe, memoryBytes), [[], ...chart.fields.map(() => [])], figure);
     });
     const redraw = () => {
       for (const plot of plots) plot.setSize({ width: plot.root.parentElement.clientWidth || 300, height: HEIGHT });

@@ -11,8 +11,11 @@ const RANGES = ["hour", "day", "month"];
 const REFRESH_MS = 30_000;
 const chartsModule = lazyModule("components/charts.js");
 
-/** `path`: that of a VM or a node; `heading`: the tag of the title. Returns {element, end()}. */
-export function graphs(path, heading) {
+/**
+ * `path`: that of a VM or a node; `heading`: the tag of the title. `memoryMb()`: the size of its memory, at which
+ * that graph ends. Returns {element, end()}.
+ */
+export function graphs(path, heading, memoryMb) {
   let range = RANGES.find((name) => name === preference("range")) ?? RANGES[0];
   let [charts, lastRequest] = [null, 0];
   const error = errorBox();
@@ -44,7 +47,7 @@ export function graphs(path, heading) {
       failure.replaceChildren(hasData && !charts && !module ? loadFailure() : "");
       note.textContent = t("graph.none");
       [note.hidden, grid.hidden] = [hasData, !hasData];
-      if (makeCharts) charts = makeCharts(grid);
+      if (makeCharts) charts = makeCharts(grid, () => (memoryMb() ?? 0) * 2 ** 20);
       charts?.show(metrics);
     } catch (problem) {
       if (request !== lastRequest) return;

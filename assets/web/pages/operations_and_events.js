@@ -5,6 +5,7 @@ import { fact } from "../components/detail_panel.js";
 import { h, shape } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
 import { isBatch, operationTitle, startOrder, subjectName } from "../components/frame/operations_drawer.js";
+import { logSearch } from "../components/lists/log_search.js";
 import { column, resourcePage } from "../components/lists/resource_page.js";
 import { operationProgress } from "../components/progress.js";
 import { actorText, eventElement, eventText, stepText, translatedElement } from "../components/server_messages.js";
@@ -69,7 +70,8 @@ function stepsSection(operation) {
   fetchAll("/v1/events", { filter, sort: "index", limit: String(MAX_STEPS) }).then(
     (events) => {
       const steps = events.filter((event) => !operation.finished_at || event.at <= operation.finished_at);
-      if (steps.length) list.replaceChildren(...steps.map(eventLine));
+      const more = h("li", {}, h("span", { class: "muted" }, t("steps.first", { n: number(MAX_STEPS) })));
+      if (steps.length) list.replaceChildren(...steps.map(eventLine), steps.length < MAX_STEPS ? "" : more);
       else element.hidden = true;
     },
     (problem) => list.replaceChildren(h("li", {}, h("p", { class: "err" }, problem.message))),
@@ -155,8 +157,10 @@ const eventDetails = (event) => [
   ),
 ];
 
+const isRunning = (operation) => operation.state === "running";
+const hasFailed = (operation) => operation.state === "failed";
+
 const listOptions = (name) => ({
-  footer: (rows) => (rows.length ? [t("rows.newest", { n: number(rows.length) })] : []),
   empty: () => emptyState(t(`empty.${name}`), t(`empty.${name}.say`)),
 });
 
@@ -169,12 +173,13 @@ export const operationsPage = (rest) =>
     list: {
       ...listOptions("operations"),
       sort: "started.down",
+      log: logSearch("created_at", (operation) => !isRunning(operation)),
       text: (operation) =>
         [operationTitle(operation), operation.node, operation.actor, detailText(operation)].join(" "),
       views: [
         { id: "all", label: t("view.all"), matches: () => true },
-        { id: "running", label: t("view.active"), matches: (operation) => operation.state === "running" },
-        { id: "failed", label: t("view.failed"), matches: (operation) => operation.state === "failed" },
+        { id: "running", label: t("view.active"), matches: isRunning, filter: "state=running", isInStore: true },
+        { id: "failed", label: t("view.failed"), matches: hasFailed, filter: "state=failed" },
       ],
       columns: [
         column("state", "col.state", (operation) => stateMark(operationState(operation)), {
@@ -212,6 +217,7 @@ export const eventsPage = (rest) =>
     list: {
       ...listOptions("events"),
       sort: "at.down",
+      log: logSearch("at"),
       text: (event) => `${eventText(event)} ${event.kind} ${actorText(event)} ${event.node} ${event.why}`,
       columns: [
         column("at", "col.at", (event) => time(event.at), { class: "k-state", value: (event) => event.index }),

@@ -1,14 +1,15 @@
 // The overview: what needs attention, free capacity, the VMs of each node, and the events of the last hour.
 import { attentionItems } from "../attention.js";
 import { memberOf, watchCluster } from "../cluster_state.js";
-import { capacity, capacityBar, memoryUse, vmSquares } from "../components/capacity.js";
+import { capacity, capacityBar, memoryCapacity, memoryUse, vmSquares } from "../components/capacity.js";
 import { withDocumentation } from "../components/documentation_link.js";
 import { h, shape } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
 import { actorText, eventElement } from "../components/server_messages.js";
 import { isRunning, legend, nodeShape, nodeState, runningText, statusText } from "../components/status.js";
 import { time } from "../components/time.js";
-import { bytes, mebibytes, number, t } from "../i18n.js";
+import { watchHostLoad } from "../host_load.js";
+import { bytes, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { loadState, rowsOf, stream, watch, watchStream } from "../store.js";
 
@@ -91,7 +92,7 @@ function nodesSection() {
         ),
       ),
     ),
-    h("p", { class: "legend" }, legend(rowsIn("vms"))),
+    h("p", { class: "legend" }, legend(rowsIn("vms")), h("span", { class: "end" }, t("over.bars"))),
   );
 }
 
@@ -108,7 +109,7 @@ function nodeLine(node, vms) {
       h("span", { class: "screen-reader-only" }, statusText(nodeState(node))),
     ),
     vmSquares(vms, t("over.host", { running: number(running), all: number(vms.length) })),
-    h("span", { class: "memory-use", title: t("col.memory") }, memoryUse([node])),
+    h("span", { class: "memory-use", title: t("col.provisioned") }, memoryUse([node])),
   );
 }
 
@@ -133,7 +134,7 @@ function capacitySection() {
   const nodes = rowsIn("nodes").filter(isReachable);
   const unreachable = rowsIn("nodes").filter((node) => !isReachable(node));
   const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
-  const [memory, used, reserved] = [sum("memory_mb"), sum("memory_used_mb"), sum("memory_reserve_mb")];
+  const memory = sum("memory_mb");
   return h(
     "section",
     { class: "section" },
@@ -144,14 +145,7 @@ function capacitySection() {
         { class: "capacity-note pad" },
         t("over.capacity.without", { names: unreachable.map((node) => node.name).join(", ") }),
       ),
-    memory > 0 &&
-      capacity(
-        t("col.memory"),
-        mebibytes(used),
-        mebibytes(memory),
-        capacityBar(used, memory, 1 - reserved / memory, t("col.memory")),
-        t("node.memory", { free: mebibytes(Math.max(0, memory - reserved - used)), kept: mebibytes(reserved) }),
-      ),
+    memory > 0 && memoryCapacity(nodes),
     memory > 0 &&
       capacity(
         t("col.vcpu"),
@@ -182,15 +176,18 @@ export function poolCapacity(pool, name) {
 
 function eventsSection() {
   // Sign-ins are not changes, and there are many.
+  const isRecent = (event) => Date.now() - Date.parse(event.at) < RECENT_MS;
   const rows = rowsIn("events")
-    .filter((event) => Date.now() - Date.parse(event.at) < RECENT_MS && !event.kind.startsWith("session."))
+    .filter((event) => isRecent(event) && !event.kind.startsWith("session."))
     .sort((a, b) => b.index - a.index);
+  // The store has only the newest events.
+  const mayLackSome = loadState("events").hasOlder && rowsIn("events").every(isRecent);
   return h(
     "section",
     { class: "section" },
     sectionHead(
       t("over.hour"),
-      rows.length ? number(rows.length) : "",
+      rows.length ? (mayLackSome ? t("over.at-least", { n: number(rows.length) }) : number(rows.length)) : "",
       h("a", { class: "link", href: to("events") }, t("over.events")),
     ),
     rows.length
@@ -208,7 +205,7 @@ function eventsSection() {
               ),
             ),
         )
-      : h("p", { class: "muted pad" }, t("ops.quiet")),
+      : !mayLackSome && h("p", { class: "muted pad" }, t("ops.quiet")),
   );
 }
 
@@ -257,6 +254,7 @@ export function overviewPage() {
   };
   const stops = [
     watchCluster(drawSoon),
+    watchHostLoad(drawSoon),
     ...KINDS.map((kind) => watch(kind, drawSoon)),
     watchStream((type) => type === "connection" && drawSoon()),
   ];

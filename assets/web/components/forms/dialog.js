@@ -1,6 +1,7 @@
 // Dialogs. Only an action that destroys something requires typing its name; nothing is confirmed twice.
 import { t } from "../../i18n.js";
 import { h, icon, shape } from "../dom.js";
+import { hintContent } from "../error_hint.js";
 import { writeButton } from "../write_buttons.js";
 import { equivalentsOf } from "./cli_and_rest.js";
 
@@ -27,11 +28,13 @@ export function dialog(title, body, buttons, { alert = false, wide = "" } = {}) 
 /** A box for the error of an action. */
 export function errorBox() {
   const text = h("p");
-  const box = h("div", { class: "form-error", role: "alert", hidden: true }, shape("fault"), text);
+  const hint = h("p", { class: "hint" });
+  const box = h("div", { class: "form-error", role: "alert", hidden: true }, shape("fault"), h("div", {}, text, hint));
   return {
     box,
     show(problem) {
-      text.textContent = problem.hint ? `${problem.message.replace(/[^.?]$/, "$&.")} ${problem.hint}` : problem.message;
+      text.textContent = problem.hint ? problem.message.replace(/[^.?]$/, "$&.") : problem.message;
+      hint.replaceChildren(...(problem.hint ? [" ", ...hintContent(problem.hint)] : []));
       box.hidden = false;
     },
     clear() {

@@ -1,5 +1,5 @@
 // A form made from the JSON schema of an operation: limits, units, references, and a note beside each field.
-import { findText, mebibytes, number, t, translateMessage } from "../../i18n.js";
+import { findText, language, mebibytes, number, t, translateMessage } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
 
@@ -82,11 +82,11 @@ export function form(
 
   function row(name, property) {
     const control = controlOf(name, property, required.includes(name), () => {
-      if (!checkValue(name, property, control.read())) clearError(name);
+      if (!checkValue(property, control.read())) clearError(name);
       update();
     });
     control.input.addEventListener("change", () => {
-      const detail = checkValue(name, property, control.read());
+      const detail = checkValue(property, control.read());
       if (detail) showError(name, detail);
     });
     if (name in preset) {
@@ -246,7 +246,7 @@ const emptyValue = (value) =>
   Array.isArray(value) ? [] : typeof value === "boolean" ? false : typeof value === "number" ? null : "";
 
 /** What is wrong with a value, as far as its schema tells; empty if nothing is, or if there is no value yet. */
-function checkValue(name, schema, value) {
+function checkValue(schema, value) {
   if (value === null || value === "") return "";
   if (schema.type === "integer") {
     const { minimum = -Infinity, maximum = Infinity } = schema;
@@ -256,17 +256,25 @@ function checkValue(name, schema, value) {
     return t("check.range", { min, max });
   }
   const { pattern = "", minLength = 0, maxLength = Infinity } = schema.items ?? schema;
-  const isValid = (text) => text.length >= minLength && text.length <= maxLength && new RegExp(pattern).test(text);
-  return [value].flat().every((text) => typeof text !== "string" || isValid(text))
-    ? ""
-    : t("check.text", { hint: hintOf(name, schema) });
+  const texts = [value].flat().filter((text) => typeof text === "string");
+  const rule = ruleOf(schema.items ?? schema);
+  if (texts.some((text) => !new RegExp(pattern).test(text))) return rule ? t("check.rule", { rule }) : t("check.text");
+  if (texts.some((text) => [...text].length > maxLength)) return t("check.long", { n: number(maxLength) });
+  return texts.some((text) => [...text].length < minLength) ? t("check.short", { n: number(minLength) }) : "";
 }
+
+/** The pattern of a text in words, as the server has them; empty if it has none. */
+const ruleOf = ({ "x-rule": rule }) => (rule ? (findText(`says.${rule.code}`) ?? rule.text) : "");
+
+const asSentence = (text) => text && `${text[0].toLocaleUpperCase(language())}${text.slice(1)}.`;
 
 /** The label of a field. */
 const labelOf = (name, schema) => findText(`field.${schema["x-form"]?.label ?? name}`) ?? name.replaceAll("_", " ");
 
 function hintOf(name, schema) {
-  const text = findText(`hint.${schema["x-form"]?.hint ?? name}`) ?? schema.description ?? "";
+  // Names follow different rules, so each is described by its own.
+  const nameRule = name === "name" && asSentence(ruleOf(schema));
+  const text = findText(`hint.${schema["x-form"]?.hint ?? name}`) ?? (nameRule || schema.description) ?? "";
   if (schema.type !== "integer" || schema["x-unit"]) return text;
   const bounds =
     schema.maximum !== undefined && schema.minimum !== undefined ? ` ${schema.minimum}–${schema.maximum}.` : "";

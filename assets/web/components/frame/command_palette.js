@@ -4,7 +4,7 @@ import { t } from "../../i18n.js";
 import { lazyModule } from "../../lazy_modules.js";
 import { mayOpenForm } from "../../permissions.js";
 import { go, to } from "../../router.js";
-import { rowsOf } from "../../store.js";
+import { loadState, rowsOf, watch } from "../../store.js";
 import { h, icon } from "../dom.js";
 import { dialog } from "../forms/dialog.js";
 import { loadFailure } from "../module_placeholder.js";
@@ -34,11 +34,20 @@ const findResources = (query) =>
       })),
   );
 
+/**
+ * VMs by name, address, MAC address or external ID. Those with exactly this name or ID come first, since few are
+ * shown. Image, project and tags are left to the filter of the list: they would push pages and actions out of sight.
+ */
+function findVms(query) {
+  const valuesOf = (vm) => [vm.name, vm.external_id, vm.addresses, vm.macs].flat().map((text) => text?.toLowerCase());
+  const isExact = (vm) => query !== "" && (vm.id === query || valuesOf(vm).includes(query));
+  const vms = [...rowsOf("vms").values()];
+  return [...vms.filter(isExact), ...vms.filter((vm) => !isExact(vm) && valuesOf(vm).join(" ").includes(query))];
+}
+
 function findEntries(text, pages) {
   const query = text.trim().toLowerCase();
-  const vms = [...rowsOf("vms").values()].filter(
-    (vm) => !query || `${vm.name} ${vm.addresses?.join(" ")} ${vm.macs?.join(" ")}`.toLowerCase().includes(query),
-  );
+  const vms = findVms(query);
   const nodes = [...rowsOf("nodes").values()].filter(
     (node) => query && `${node.name} ${node.hostname} ${node.addresses?.join(" ")}`.toLowerCase().includes(query),
   );
@@ -170,15 +179,23 @@ export function openPalette(pages) {
     box.close();
     lines[n].action ? lines[n].action() : go(lines[n].address);
   }
-  // The actions arrive between the other lines. The selection stays on its line, so that Enter does what it showed.
-  function addActions() {
-    const { address } = lines[active] ?? {};
+  // Actions and lists arrive between the other lines. The selection stays on its line, so that Enter does what it
+  // showed.
+  function addLines() {
+    const keyOf = (line) => line && (line.address ?? `${line.text} ${line.target}`);
+    const selected = keyOf(lines[active]);
     lines = findEntries(input.value, pages);
-    active = address ? Math.max(0, lines.map((line) => line.address).indexOf(address)) : 0;
+    active = Math.max(0, lines.map(keyOf).indexOf(selected));
     draw();
+  }
+  // Lists that the open page does not need, or that are still on their way.
+  for (const kind of ["vms", "nodes", ...RESOURCES.map(([name]) => name)]) {
+    const { loaded, partial, stale } = loadState(kind);
+    if (loaded && !partial && !stale) continue;
+    box.addEventListener("close", watch(kind, addLines));
   }
   search();
   input.focus();
   // The palette does not wait for them, or the first letters typed would be taken for shortcuts.
-  if (!actions.exports) actions.load().then(addActions, () => noResults.after(loadFailure()));
+  if (!actions.exports) actions.load().then(addLines, () => noResults.after(loadFailure()));
 }

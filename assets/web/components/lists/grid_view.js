@@ -3,6 +3,7 @@ import { mebibytes, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { h } from "../dom.js";
 import { isStale, nodeState, stateMark, statusKind, vmMark } from "../status.js";
+import { memoryCell } from "../vm_size.js";
 import { groupedView, isOwnLinkOrSelection } from "./grouped_view.js";
 import { groupRunningText, nodeTags } from "./vm_groups.js";
 
@@ -105,7 +106,7 @@ export function gridView({ label, columns, open, empty, address }) {
             h(
               "span",
               { class: "hide-narrow" },
-              t("of", { used: mebibytes(node.memory_used_mb), all: mebibytes(node.memory_mb) }),
+              t("of.provisioned", { used: mebibytes(node.memory_used_mb), all: mebibytes(node.memory_mb) }),
             ),
         ),
       ),
@@ -125,7 +126,7 @@ export function gridView({ label, columns, open, empty, address }) {
       },
       h("a", { class: "strong clip", href: address(vm), tabindex: "-1", title: vm.name }, vm.name),
       vmMark(vm),
-      h("span", { class: "size" }, mebibytes(vm.memory_mb)),
+      h("span", { class: "size" }, memoryCell(vm)),
     );
   }
 

@@ -15,6 +15,7 @@ import { table } from "./table.js";
  * address, count, isCurrent}] to related lists. `subscribeTo`: [(listener) => stop], what else changes the rows.
  * `layouts`: [{id, label, icon, make}], if rows can be shown in other ways than as a table; the table is the first.
  * `header`: {element, end()}, in place of the title. `selection`: as in `rowSelection`; only the table has it.
+ * `log`: as made by `logSearch`, for a list of which the store has only the newest rows; it replaces `footer`.
  */
 export function listPage({
   kind,
@@ -36,7 +37,9 @@ export function listPage({
   secondary: secondButton,
   sort,
   selection: selectionOptions,
+  log: makeLog,
 }) {
+  const log = makeLog?.(kind, () => draw(new Set()));
   const selection = selectionOptions && rowSelection(selectionOptions);
   const [create, secondary] = [createButton, secondButton].map((button) =>
     button && mayOpenForm(button.address) ? button : null,
@@ -49,7 +52,8 @@ export function listPage({
   let layout = null;
   let body = null;
   let selected = null;
-  const isFiltered = () => Boolean(searchText || Object.values(chipValues).some(Boolean) || view !== views[0]?.id);
+  const hasConditions = () => Boolean(searchText || Object.values(chipValues).some(Boolean) || view !== views[0]?.id);
+  const isFiltered = () => hasConditions() || Boolean(log?.isFiltered());
   const options = {
     label: title,
     columns,
@@ -129,6 +133,7 @@ export function listPage({
       { class: "tools-row" },
       h("label", { class: "filter-field" }, icon("search"), field),
       filters,
+      log?.tools,
       switcher,
       secondary && h("a", { class: "btn compact only-narrow", href: secondary.address }, secondary.short),
       create && h("a", { class: "btn compact primary only-narrow", href: create.address }, create.short),
@@ -143,8 +148,8 @@ export function listPage({
     return h(
       "div",
       { class: "empty" },
-      h("h2", {}, t("empty.filter")),
-      h("p", {}, t("empty.filter.say")),
+      h("h2", {}, t(log?.unfinishedText() ? "older.none-yet" : "empty.filter")),
+      h("p", {}, log?.unfinishedText() ?? t("empty.filter.say")),
       h("button", { class: "btn compact", type: "button", onclick: clear }, t("filter.clear")),
     );
   }
@@ -215,39 +220,51 @@ export function listPage({
     searchText = field.value = "";
     view = views[0]?.id;
     for (const id of Object.keys(chipValues)) chipValues[id] = "";
+    log?.clear();
     saveQuery({ q: "", show: "", ...chipValues });
     draw();
     field.focus();
   }
 
   function draw(changed) {
-    const allRows = [...rowsOf(kind).values()];
-    const { loaded, problem } = loadState(kind);
+    const { loaded } = loadState(kind);
+    const problem = loadState(kind).problem ?? log?.problem();
     errorBanner.hidden = !problem;
     errorBanner.replaceChildren(problem ? shape("fault") : "", h("p", {}, problem?.message ?? ""));
     if (!loaded) return;
+    const [allRows, rows] = findRows();
     drawTabs(allRows);
     drawChips(allRows);
-    const search = searchText.trim().toLowerCase();
-    const isInView = views.find((candidate) => candidate.id === view)?.matches ?? (() => true);
-    const rows = allRows.filter(
-      (row) =>
-        isInView(row) &&
-        chips.every((chip) => !chipValues[chip.id] || String(chip.value(row)) === chipValues[chip.id]) &&
-        (!search || text(row).toLowerCase().includes(search)),
-    );
     selection?.show(layout?.make ? [] : rows);
     body.show(rows, changed, isFiltered());
     drawLinks();
+    const focused = footerElement.contains(document.activeElement) && document.activeElement;
     footerElement.replaceChildren(
-      ...footer(rows).map((text) => h("span", {}, text)),
+      ...(log ? log.footer(rows, isFiltered()) : footer(rows)).map((text) => h("span", {}, text)),
+      log?.button() ?? "",
       h("span", { class: "end" }, h("kbd", {}, "j"), " ", h("kbd", {}, "k"), ` ${t("keys.move")}`),
     );
+    if (focused) (focused.isConnected ? focused : field).focus();
     if (searchText) liveCount.textContent = t("filter.found", { n: number(rows.length) });
   }
 
+  /** Returns [all rows, those that match the view, the chips and the filter]. */
+  function findRows() {
+    const search = searchText.trim().toLowerCase();
+    const currentView = views.find((candidate) => candidate.id === view);
+    const isMatch = (row) =>
+      (currentView?.matches(row) ?? true) &&
+      chips.every((chip) => !chipValues[chip.id] || String(chip.value(row)) === chipValues[chip.id]) &&
+      (!search || text(row).toLowerCase().includes(search));
+    if (log) return log.find(hasConditions() ? isMatch : null, search, currentView);
+    const allRows = [...rowsOf(kind).values()];
+    return [allRows, allRows.filter(isMatch)];
+  }
+
   function drawTabs(rows) {
-    const counts = views.map((candidate) => rows.filter(candidate.matches).length);
+    const counts = views.map(
+      (candidate) => number(rows.filter(candidate.matches).length) + (log?.hasMore(candidate) ? "+" : ""),
+    );
     const fingerprint = JSON.stringify([counts, view]);
     if (tabs.dataset.fingerprint === fingerprint) return;
     tabs.dataset.fingerprint = fingerprint;
@@ -267,7 +284,7 @@ export function listPage({
             },
           },
           candidate.label,
-          h("span", { class: "count" }, number(counts[n])),
+          h("span", { class: "count" }, counts[n]),
         ),
       ),
     );
@@ -369,6 +386,7 @@ export function listPage({
       subscriptions.forEach((unsubscribe) => unsubscribe());
       body.end?.();
       header?.end();
+      log?.end();
     },
     create: create?.address,
   };

@@ -1,10 +1,11 @@
 // Failure domains, nodes and VMs as a tree (WAI-ARIA treeview): one tab stop; arrow keys move, expand and collapse.
-import { mebibytes, number, t } from "../../i18n.js";
+import { number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { memoryUse } from "../capacity.js";
 import { h, icon } from "../dom.js";
 import { isStale, nodeState, stateMark, vmMark } from "../status.js";
+import { memoryCell, vcpuCell } from "../vm_size.js";
 import { groupedView, isOwnLinkOrSelection } from "./grouped_view.js";
 import { groupRunningText, nodeTags } from "./vm_groups.js";
 
@@ -148,8 +149,8 @@ export function treeView({ label, columns, open, empty, address }) {
       name: h("a", { class: "clip", href: address(vm), tabindex: "-1" }, vm.name),
       state: vmMark(vm),
       a: vm.addresses?.[0] ?? "",
-      b: `${number(vm.vcpu)} vCPU`,
-      c: mebibytes(vm.memory_mb),
+      b: vcpuCell(vm, " vCPU"),
+      c: memoryCell(vm),
     };
   }
 

@@ -120,7 +120,7 @@ function memberCells(member) {
           bar(
             node.memory_used_mb / node.memory_mb,
             "used",
-            t("bar", { label: t("col.memory"), n: Math.round((100 * node.memory_used_mb) / node.memory_mb) }),
+            t("bar", { label: t("col.provisioned"), n: Math.round((100 * node.memory_used_mb) / node.memory_mb) }),
             1 - node.memory_reserve_mb / node.memory_mb,
           ),
         ]
@@ -155,7 +155,7 @@ function membersTable() {
           { scope: "col", class: style },
           key === "more"
             ? h("span", { class: "screen-reader-only" }, t("more"))
-            : t(key === "machines" ? "place.machines" : `col.${key}`),
+            : t({ machines: "place.machines", memory: "col.provisioned" }[key] ?? `col.${key}`),
         ),
   );
   const element = h(

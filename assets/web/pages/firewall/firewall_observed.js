@@ -28,7 +28,9 @@ function ruleRow(rule) {
 /** The state, and the rules that the node has. Desired rules are listed only if they are in force. */
 export function observedRules({ state, node, problem, rules, observed_rules: otherRules }) {
   const inForce = state === "active" ? rules : otherRules;
-  const note = statusNote(SHAPES[state], t(`fw.state.${state}`, { node }), problem);
+  const isUnreachable = state === "unknown" && problem === `node ${node} is unreachable`;
+  const why = isUnreachable ? t("evacuated.unreachable", { name: node }) : problem;
+  const note = statusNote(SHAPES[state], t(`fw.state.${state}`, { node }), why);
   if (state === "unknown") return [note];
   if (!inForce.length) return [note, h("p", { class: "muted small" }, t("fw.observed.none"))];
   const headers = ["#", t("rule.col.action"), t("fw.traffic"), t("fw.packets")];

@@ -1,11 +1,13 @@
 // Decisions about failovers as sentences, and the timeline of one failover.
 import { h, svg } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
+import { smallButton } from "../../components/forms/fields.js";
+import { olderRows } from "../../components/lists/older_rows.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
 import { dateTime, exactTime, number, t, timeOfDay } from "../../i18n.js";
 import { to } from "../../router.js";
-import { fetchRow, MAX_DECISIONS, rowsOf } from "../../store.js";
+import { fetchRow } from "../../store.js";
 import { failoverTab } from "./failover_header.js";
 
 // The state whose shape an action has.
@@ -98,8 +100,9 @@ function timeline(decision) {
 /** The page, with the timeline of the failover `id`, or of the last one. */
 export function failoverDecisionsPage(id) {
   let olderDecision = null;
+  const older = olderRows("decisions", () => page.draw());
   const page = failoverTab("decisions", () => {
-    const decisions = [...rowsOf("decisions").values()];
+    const decisions = older.rows().sort((a, b) => b.id.localeCompare(a.id, "en", { numeric: true }));
     if (!decisions.length) return emptyState(t("decisions.none"), t("decisions.none.say"));
     const failover = [...decisions, olderDecision].find((row) => row?.action === "failover" && (!id || row.id === id));
     const list = h(
@@ -107,7 +110,8 @@ export function failoverDecisionsPage(id) {
       { class: "section" },
       h("div", { class: "section-head" }, h("h2", {}, t("failover.tab.decisions"))),
       h("ul", { class: "decisions" }, decisions.map((decision) => decisionLine(decision))),
-      decisions.length >= MAX_DECISIONS && h("p", { class: "muted small pad" }, t("decisions.older")),
+      older.problem() && h("p", { class: "err" }, older.problem().message),
+      older.hasMore() && h("p", { class: "pad" }, smallButton(t("older.load"), older.loadMore)),
     );
     return h("div", { class: "two-columns" }, failover && timeline(failover), list);
   });

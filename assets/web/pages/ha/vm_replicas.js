@@ -66,11 +66,13 @@ function actionButtons(vm, row) {
   const isRemovable = row && !NOT_REMOVABLE.includes(state) && !dependsOnOther(row);
   const canAttach = state === "failed" && row.copies.some(isDetached);
   if (vm.ours === false || migrationOf(vm)) return [];
+  const replicateButton = button(t("replicate"), "ha.prepare", () => replicate(vm));
+  if (replicateButton && !row && vm.snapshots) replicateButton.disabled = true; // the tab says why
   return [
     target && button(t("takeover", { node: target }), "ha.promote", () => takeOver(vm, row), takeoverStyle),
     state === "differing" && button(t("discard"), "ha.recover", () => chooseCopy(vm, row), "primary"),
     canAttach && button(t("attach-copy"), "ha.recover", () => attachCopies(vm), "primary"),
-    (!row || state === "single-copy") && hasOtherNode && button(t("replicate"), "ha.prepare", () => replicate(vm)),
+    (!row || state === "single-copy") && hasOtherNode && replicateButton,
     isRemovable && button(t("unreplicate"), "ha.prepare", () => endReplication(vm, row)),
   ].filter(Boolean);
 }

@@ -68,17 +68,20 @@ function verdict(node, evacuation) {
               : timeLeft(evacuation),
         }
       : { kind: "ok", title: t("evacuated.over", values), text: "" };
-  if (!running) return { kind: "ok", title: t("evacuated.off", values), ...quorumWarning(node) };
+  if (!running) return quorumWarning(node) ?? { kind: "ok", title: t("evacuated.off", values), text: "" };
   if (moving.length) return { kind: "work", title: t("evacuated.not-yet", values), text: timeLeft(evacuation) };
   return { kind: "attn", title: t("evacuated.not-yet", values), text: "" };
 }
 
-/** Whether the cluster loses its quorum with this node. */
+/** The verdict on an empty node if the cluster would lose its quorum with it, or if that is unknown; else null. */
 function quorumWarning(node) {
+  const values = { name: node.name };
+  if (!cluster.membership) return { kind: "unknown", title: t("evacuated.empty", values), text: "" };
   const member = memberOf(node.id);
-  const { voters = 0, voters_reached: reached = 0 } = cluster.membership ?? {};
-  if (!member || member.role === "observer" || isSingleNode() || reached - 1 >= quorumSize(voters)) return { text: "" };
-  return { kind: "attn", text: t("evacuated.quorum", { name: node.name }), offersDrain: !member.drained };
+  const { voters = 0, voters_reached: reached = 0 } = cluster.membership;
+  if (!member || member.role === "observer" || isSingleNode() || reached - 1 >= quorumSize(voters)) return null;
+  const [title, text] = [t("evacuated.needed", values), t("evacuated.quorum", values)];
+  return { kind: "attn", title, text, offersDrain: !member.drained };
 }
 
 const actionButton = (text, onclick) =>

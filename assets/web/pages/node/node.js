@@ -1,6 +1,6 @@
 // A node: its state and the reasons for it, actions, VMs, capacity, and its role in the cluster.
 import { centerOf, cluster, isSingleNode, memberOf, unreachableSince, watchCluster } from "../../cluster_state.js";
-import { capacity, capacityBar, vmSquares } from "../../components/capacity.js";
+import { capacity, memoryCapacity, vmSquares } from "../../components/capacity.js";
 import { fact } from "../../components/detail_panel.js";
 import { h, icon, shape } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
@@ -9,7 +9,9 @@ import { menu } from "../../components/menu.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { badge, legend, nodeState, stateMark, statusKind, vmMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
+import { memoryCell, vcpuCell } from "../../components/vm_size.js";
 import { writeButton } from "../../components/write_buttons.js";
+import { watchHostLoad } from "../../host_load.js";
 import { ago, duration, mebibytes, number, t } from "../../i18n.js";
 import { replicasOf, takeoverText } from "../../replica_state.js";
 import { to } from "../../router.js";
@@ -82,7 +84,7 @@ export function nodePage(name) {
       usage = null;
       return;
     }
-    usage ??= graphs(`/v1/nodes/${encodeURIComponent(node.id)}`, "h2");
+    usage ??= graphs(`/v1/nodes/${encodeURIComponent(node.id)}`, "h2", () => node.memory_mb);
     if (usage.element.parentNode !== element) element.append(usage.element);
   }
 
@@ -94,6 +96,7 @@ export function nodePage(name) {
     watch("failover", draw),
     watchStream((type) => type === "connection" && draw()),
     watchCluster(draw),
+    watchHostLoad(draw),
   ];
   // Draw what waited until a menu was closed.
   top.addEventListener("toggle", (event) => event.newState === "closed" && draw(), true);
@@ -229,19 +232,11 @@ function stateReasons(node) {
 }
 
 function capacitySection(node) {
-  const reserved = node.memory_reserve_mb ?? 0;
-  const free = node.memory_mb - reserved - node.memory_used_mb;
   return h(
     "section",
     { class: "section" },
     h("div", { class: "section-head" }, h("h2", {}, t("node.room"))),
-    capacity(
-      t("col.memory"),
-      mebibytes(node.memory_used_mb),
-      mebibytes(node.memory_mb),
-      capacityBar(node.memory_used_mb, node.memory_mb, 1 - reserved / node.memory_mb, t("col.memory")),
-      t("node.memory", { free: mebibytes(Math.max(0, free)), kept: mebibytes(reserved) }),
-    ),
+    memoryCapacity([node]),
     capacity(
       t("col.vcpu"),
       number(node.vcpus ?? 0),
@@ -363,7 +358,7 @@ function vmsSection(node, vms) {
         h("span", { class: "mark-cell" }, vmMark(vm)),
         h("a", { class: "strong clip", href: to("machines", vm.id) }, vm.name),
         h("span", { class: "secondary hide-narrow" }, vm.addresses?.[0] ?? ""),
-        h("span", { class: "end" }, `${number(vm.vcpu)} vCPU, ${mebibytes(vm.memory_mb)}`),
+        h("span", { class: "end" }, vcpuCell(vm, " vCPU"), ", ", memoryCell(vm)),
       ),
     );
   const hiddenCount = order.length - MAX_VM_LINES;

@@ -4,12 +4,14 @@ import { withDocumentation } from "../../components/documentation_link.js";
 import { emptyState } from "../../components/empty_state.js";
 import { column, fullWidthList, nameColumn } from "../../components/lists/resource_page.js";
 import { nodeState, stateMark } from "../../components/status.js";
-import { mebibytes, number, t } from "../../i18n.js";
+import { memoryInUse, watchHostLoad } from "../../host_load.js";
+import { bytes, mebibytes, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { watchStream } from "../../store.js";
 import { roleOf } from "../cluster/cluster.js";
 
 const role = (node) => (memberOf(node.id) ? roleOf(memberOf(node.id)) : "–");
+const inUseText = (node) => (memoryInUse([node]) === null ? "–" : bytes(memoryInUse([node])));
 
 /** The page. */
 export const nodesPage = () =>
@@ -20,9 +22,9 @@ export const nodesPage = () =>
       sort: "name",
       text: (row) => Object.values(row).flat().join(" "),
       footer: (rows) => [t(rows.length === 1 ? "nodes.one" : "nodes.n", { n: number(rows.length) })],
-      // Reachability and leadership are in no row.
-      subscribeTo: [watchCluster, (draw) => watchStream((type) => type === "connection" && draw())],
-      fingerprint: (node) => `${nodeState(node)} ${role(node)}`,
+      // Reachability, leadership and load are in no row.
+      subscribeTo: [watchCluster, watchHostLoad, (draw) => watchStream((type) => type === "connection" && draw())],
+      fingerprint: (node) => `${nodeState(node)} ${role(node)} ${inUseText(node)}`,
       open: (node) => go(to("nodes", node.name)),
       address: (node) => to("nodes", node.name),
       empty: () => emptyState(t("empty.nodes"), withDocumentation(t("empty.nodes.say"), "clustering")),
@@ -42,10 +44,11 @@ export const nodesPage = () =>
         column("cpus", "col.cpus", (node) => number(node.cpus), { class: "num" }),
         column(
           "memory_mb",
-          "col.memory",
+          "col.provisioned",
           (node) => t("of", { used: mebibytes(node.memory_used_mb), all: mebibytes(node.memory_mb) }),
-          { class: "num k-b" },
+          { class: "num k-b", value: (node) => node.memory_used_mb },
         ),
+        column("in_use", "col.in-use", inUseText, { class: "num", value: (node) => memoryInUse([node]) ?? -1 }),
         column("acceleration", "col.acceleration", (node) => node.acceleration.toUpperCase(), { class: "p2" }),
         column("libvirt", "col.libvirt", (node) => node.libvirt, { class: "p3" }),
         column("os", "col.os", (node) => node.os, { class: "p4" }),

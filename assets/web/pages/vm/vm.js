@@ -5,6 +5,7 @@ import { h, icon } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
 import { menu } from "../../components/menu.js";
 import { isStale, isWaiting, statusText, vmBadge } from "../../components/status.js";
+import { presentMemory } from "../../components/vm_size.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { watchFailover } from "../../failover_state.js";
 import { get } from "../../http.js";
@@ -41,7 +42,7 @@ const TABS = [
 const VIEWS = {
   console: consoleTab,
   serial: serialOutput,
-  graphs: (id) => graphs(power.path({ id }), "h3"),
+  graphs: (id, currentVm) => graphs(power.path({ id }), "h3", () => currentVm() && presentMemory(currentVm())),
   snapshots: snapshotsTab,
   schedules: schedulesTab,
   history: eventsTab,
@@ -49,6 +50,8 @@ const VIEWS = {
 const CONSOLE_TABS = ["console", "serial"];
 const MANAGED_TABS = ["console", "graphs", "firewall", "snapshots", "schedules"];
 const FULL_WIDTH_TABS = ["console", "firewall"];
+// These can change without an event about the VM.
+const QUIET_TABLES = ["vm_restart", "snapshot"];
 // False until the nodes are loaded, so that in a cluster an open menu does not change when they arrive.
 const isOnlyNode = () => rowsOf("nodes").size === 1;
 const visibleTabs = () => TABS.filter((tab) => !CONSOLE_TABS.includes(tab) || isAllowed("vm.console"));
@@ -91,6 +94,7 @@ export function vmDetail(id, visit) {
     vm = rowsOf("vms").get(id) ?? details;
     if (!vm) return drawMissing();
     if (details?.adopted) vm = { ...vm, adopted: true }; // the list does not have it
+    if (details?.snapshots) vm = { ...vm, snapshots: details.snapshots };
     const fingerprint = JSON.stringify([
       vm,
       isStale(vm),
@@ -119,6 +123,7 @@ export function vmDetail(id, visit) {
       vm.addresses,
       vm.disk_gb,
       vm.adopted,
+      vm.snapshots > 0,
       isOnlyNode(),
       handoverNode(vm),
       power.migrationOf(vm)?.id,
@@ -195,7 +200,7 @@ export function vmDetail(id, visit) {
       if (type === "change" && data.events.some((event) => event.subject_id === id)) {
         view?.load?.();
         load();
-      } else if (type === "change" && data.tables.includes("vm_restart")) load(); // it changes without an event
+      } else if (type === "change" && data.tables.some((table) => QUIET_TABLES.includes(table))) load();
     }),
   ];
   load();

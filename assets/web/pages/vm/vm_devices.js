@@ -2,12 +2,17 @@
 import { number, t } from "../../i18n.js";
 import { changeButton, described, vmDialog } from "./vm_dialog.js";
 
-export const addDiskButton = (vm) =>
-  changeButton(t("disk-add"), "vm.change", () =>
-    vmDialog(vm, "AddDisk", "disk-add", {
-      formOptions: { overrides: { pool: { "x-form": { empty: "disk-add.same-pool" } } } },
-    }),
-  );
+/** A button is an empty text if the user lacks its permission. The tab says why one is disabled. */
+const disabledIf = (isDisabled, button) => button && Object.assign(button, { disabled: Boolean(isDisabled) });
+
+/** Whether a disk is a logical volume, which cannot be enlarged. */
+export const isOnLvm = (disk) => disk.path.startsWith("/dev/") && !disk.path.startsWith("/dev/drbd");
+
+export function addDiskButton(vm) {
+  const formOptions = { overrides: { pool: { "x-form": { empty: "disk-add.same-pool" } } } };
+  const add = () => vmDialog(vm, "AddDisk", "disk-add", { formOptions });
+  return disabledIf(vm.snapshots, changeButton(t("disk-add"), "vm.change", add));
+}
 
 /** The first disk cannot be removed. */
 export function diskButtons(vm, disk) {
@@ -19,8 +24,8 @@ export function diskButtons(vm, disk) {
   const enlarge = () => vmDialog(vm, "GrowDisk", "disk-grow", { ...options, formOptions, isReady });
   const remove = () => vmDialog(vm, "DetachDisk", "disk-detach", { ...options, danger: true, name: vm.name });
   return [
-    changeButton(t("disk-grow"), "vm.change", enlarge, label),
-    disk.number > 0 && changeButton(t("device.remove"), "vm.change", remove, label),
+    disabledIf(vm.snapshots || isOnLvm(disk), changeButton(t("disk-grow"), "vm.change", enlarge, label)),
+    disk.number > 0 && disabledIf(vm.snapshots, changeButton(t("device.remove"), "vm.change", remove, label)),
   ];
 }
 

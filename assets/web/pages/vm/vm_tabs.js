@@ -1,5 +1,5 @@
 // The tabs in the details of a VM.
-import { fact } from "../../components/detail_panel.js";
+import { fact, replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h, shape } from "../../components/dom.js";
 import { smallButton } from "../../components/forms/fields.js";
 import { operationLine } from "../../components/frame/operations_drawer.js";
@@ -10,11 +10,12 @@ import { isOnUnreachableNode, isStale, isWaiting, statusKind, statusText } from 
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
+import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { fetchAll, send } from "../../http.js";
-import { errorText, number, t, timeOfDay, translate } from "../../i18n.js";
+import { get, send } from "../../http.js";
+import { errorText, findText, number, t, timeOfDay, translate } from "../../i18n.js";
 import { to } from "../../router.js";
-import { rowsOf, stream } from "../../store.js";
+import { NEWEST_ROWS, rowsOf, stream } from "../../store.js";
 import { failoverSection } from "../ha/vm_failover.js";
 import { replicaSection, takeoverLink } from "../ha/vm_replicas.js";
 import { modelText } from "../node/processors.js";
@@ -24,6 +25,7 @@ import {
   addDiskButton,
   addInterfaceButton,
   diskButtons,
+  isOnLvm,
   removeInterfaceButton,
   resetNetworkButton,
 } from "./vm_devices.js";
@@ -138,29 +140,45 @@ export const adoptedNote = () => h("p", { class: "muted" }, t("adopted.say"));
 
 const deviceActions = (...buttons) => h("div", { class: "btns device-actions" }, buttons);
 
+/** The size that the guest has, and the one that it gets with a reboot. */
+function sizeFact(vm) {
+  const [present, later] = [sizeText({ vcpu: presentVcpu(vm), memory_mb: presentMemory(vm) }), sizeText(vm)];
+  return fact(t("fact.size"), present, present !== later && t("restart.later", { later }));
+}
+
+const laterNote = (vm, change) => vm.restart_changes?.includes(change) && t("restart.from-next");
+
+/** Which changes wait for a reboot. Nodes name them from feature level 3 on. */
+function restartNote({ restart_changes: changes = [] }) {
+  const names = changes.map((name) => findText(`restart.change.${name}`) ?? name).join(", ");
+  const waiting = names && `${t("restart.waiting", { names })} `;
+  return statusNote("attn", t("restart.needed"), waiting + t("restart.needed.say"));
+}
+
 /** State, facts, placement and last operations. */
 export function summaryTab(vm, details) {
   const agent = vm.state === "running" ? t(isStale(vm) ? "agent.unknown" : vm.agent ? "agent.yes" : "agent.no") : "";
+  const isoNotes = [details?.boot === "iso" && t("iso.boots"), laterNote(vm, "iso")];
   const facts = h(
     "dl",
     { class: "facts" },
     fact(t("col.node"), vm.node && nodeLink(vm.node)),
     fact(t("field.plan"), vm.plan),
-    fact(t("fact.size"), sizeText(vm)),
+    sizeFact(vm),
     details?.pinning && pinningFacts(details.pinning),
-    fact(t("field.cpu_model"), modelText(details?.cpu_model)),
+    fact(t("field.cpu_model"), modelText(details?.cpu_model), laterNote(vm, "processor")),
     fact(t("col.disk"), vm.disk_gb ? `${number(vm.disk_gb)} GiB` : ""),
     fact(t("col.address"), (vm.addresses ?? []).join(", ")),
     fact(t("field.network"), vm.network),
     fact(t("col.image"), vm.image),
-    fact(t("fact.firmware"), vm.firmware?.toUpperCase()),
-    fact(t("field.machine_type"), details?.machine_type),
+    fact(t("fact.firmware"), vm.firmware?.toUpperCase(), laterNote(vm, "firmware")),
+    fact(t("field.machine_type"), details?.machine_type, laterNote(vm, "processor")),
     // girginosvm does not know these of an adopted VM.
     details && !vm.adopted && [
       vm.firmware === "uefi" && fact(t("field.secure_boot"), switchText(details.secure_boot)),
       fact(t("field.tpm"), switchText(details.tpm)),
     ],
-    fact(t("field.iso"), details?.iso, details?.boot === "iso" && t("iso.boots")),
+    fact(t("field.iso"), details?.iso, isoNotes.filter(Boolean).join(" · ")),
     fact(t("group.limits"), limitsText(details?.limits)),
     acceleration(vm),
     fact(t("fact.agent"), agent),
@@ -175,7 +193,7 @@ export function summaryTab(vm, details) {
   );
   return [
     statusLine(vm),
-    details?.restart_needed && statusNote("attn", t("restart.needed"), t("restart.needed.say")),
+    vm.restart_needed && restartNote(vm),
     facts,
     failoverSection(vm),
     details?.placement?.reasons.length > 0 && placementReasons(details),
@@ -214,12 +232,20 @@ export function disksTab(vm, details) {
       ),
       // Replicated disks cannot be changed.
       !rowsOf("replicas").has(vm.id) && !vm.adopted && deviceActions(diskButtons(vm, disk)),
+      !vm.adopted && isOnLvm(disk) && h("p", { class: "muted small pad" }, t("blocked.lvm")),
     ),
   );
   if (vm.adopted) return [...disks, adoptedNote()];
   const copies = details.tpm ? h("p", { class: "muted" }, t("tpm.not-replicated")) : replicaSection(vm);
   const add = addDiskButton(vm);
-  return rowsOf("replicas").has(vm.id) ? [copies, ...disks] : [...disks, add && h("div", {}, add), copies];
+  if (rowsOf("replicas").has(vm.id)) return [copies, ...disks];
+  return [vm.snapshots > 0 && add && snapshotsNote(vm), ...disks, add && h("div", {}, add), copies];
+}
+
+/** Why the buttons of the disks are disabled. */
+function snapshotsNote(vm) {
+  const link = h("a", { class: "link", href: to("machines", vm.id, "snapshots") }, t("blocked.snapshots.show"));
+  return h("p", { class: "secondary" }, t("blocked.snapshots"), " ", link);
 }
 
 function announceButton(vm) {
@@ -272,6 +298,19 @@ export function networkTab(vm, details) {
   ];
 }
 
+/** The first pages of the events of a VM: {rows, hasOlder}. */
+async function newestEvents(id, pageCount) {
+  const query = { filter: `subject_id=${id}`, sort: "-index", limit: NEWEST_ROWS };
+  const rows = [];
+  let cursor = "";
+  for (let page = 0; page < pageCount && (cursor || !page); page += 1) {
+    const answer = await get(`/v1/events?${new URLSearchParams({ ...query, ...(cursor && { cursor }) })}`);
+    rows.push(...answer.items);
+    cursor = answer.next;
+  }
+  return { rows, hasOlder: Boolean(cursor) };
+}
+
 /** The events of a VM; `load()` updates them. */
 export function eventsTab(id) {
   const element = h(
@@ -279,12 +318,20 @@ export function eventsTab(id) {
     { class: "log", "aria-label": t("tab.history") },
     h("li", {}, h("span", { class: "muted" }, t("loading"))),
   );
+  let [pageCount, lastRequest] = [1, 0];
+  function loadOlder() {
+    pageCount += 1;
+    load();
+  }
   async function load() {
+    const request = (lastRequest += 1);
     try {
-      const rows = await fetchAll("/v1/events", { filter: `subject_id=${id}`, sort: "-index", limit: "200" });
-      element.replaceChildren(
+      const { rows, hasOlder } = await newestEvents(id, pageCount);
+      if (request !== lastRequest) return;
+      replaceKeepingFocus(element, [
         ...(rows.length ? rows.map(eventLine) : [h("li", {}, h("span", { class: "muted" }, t("empty.history")))]),
-      );
+        hasOlder ? h("li", { class: "older" }, smallButton(t("older.load"), loadOlder)) : "",
+      ]);
     } catch (problem) {
       element.replaceChildren(h("li", {}, h("p", { class: "err" }, problem.message)));
     }

@@ -10,6 +10,7 @@ import { listPage } from "../../components/lists/list_page.js";
 import { masterDetail } from "../../components/lists/master_detail.js";
 import { treeView } from "../../components/lists/tree_view.js";
 import { isOnUnreachableNode, isRunning, isStale, statusText, vmMark } from "../../components/status.js";
+import { memoryCell, presentMemory, presentVcpu, vcpuCell } from "../../components/vm_size.js";
 import { mebibytes, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf, watchStream } from "../../store.js";
@@ -32,14 +33,8 @@ const vmColumns = () => [
     cell: (vm) => vm.addresses?.[0] ?? "",
   },
   { key: "node", label: t("col.node"), class: "k-b", value: (vm) => vm.node, cell: (vm) => vm.node },
-  { key: "vcpu", label: t("col.vcpu"), class: "num", value: (vm) => vm.vcpu, cell: (vm) => number(vm.vcpu) },
-  {
-    key: "memory",
-    label: t("col.memory"),
-    class: "num",
-    value: (vm) => vm.memory_mb,
-    cell: (vm) => mebibytes(vm.memory_mb),
-  },
+  { key: "vcpu", label: t("col.vcpu"), class: "num", value: presentVcpu, cell: (vm) => vcpuCell(vm) },
+  { key: "memory", label: t("col.memory"), class: "num", value: presentMemory, cell: memoryCell },
   {
     key: "disk",
     label: t("col.disk"),
@@ -51,15 +46,12 @@ const vmColumns = () => [
   { key: "project", label: t("col.project"), class: "p4", value: (vm) => vm.project, cell: (vm) => vm.project },
 ];
 
-const nameCell = (vm) =>
-  vm.ours === false
-    ? h(
-        "span",
-        { class: "name-and-tags" },
-        h("span", { class: "clip" }, vm.name),
-        h("span", { class: "tag" }, statusText("foreign")),
-      )
+function nameCell(vm) {
+  const tag = vm.ours === false ? statusText("foreign") : vm.restart_needed && t("view.restart");
+  return tag
+    ? h("span", { class: "name-and-tags" }, h("span", { class: "clip" }, vm.name), h("span", { class: "tag" }, tag))
     : vm.name;
+}
 
 function sortable(address) {
   return (address ?? "")
@@ -69,11 +61,11 @@ function sortable(address) {
 }
 
 function totals(rows) {
-  const sum = (field) => rows.reduce((total, vm) => total + (vm[field] || 0), 0);
+  const sum = (valueOf) => rows.reduce((total, vm) => total + (valueOf(vm) || 0), 0);
   return [
     t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) }),
-    `${number(sum("vcpu"))} vCPU`,
-    mebibytes(sum("memory_mb")),
+    `${number(sum(presentVcpu))} vCPU`,
+    mebibytes(sum(presentMemory)),
   ];
 }
 
@@ -88,11 +80,12 @@ export function vmsPage(rest) {
     footer: totals,
     sort: "name",
     text: (vm) =>
-      [vm.name, vm.image, vm.project, vm.id, ...(vm.addresses ?? []), ...(vm.macs ?? []), ...(vm.tags ?? [])].join(" "),
+      [vm.name, vm.image, vm.project, vm.id, vm.external_id, vm.addresses, vm.macs, vm.tags].flat().join(" "),
     views: [
       { id: "all", label: t("view.all"), matches: () => true },
       { id: "attention", label: t("view.attention"), matches: (vm) => needsAttention(vm) || isOnUnreachableNode(vm) },
       { id: "running", label: t("view.running"), matches: isRunning },
+      { id: "restart", label: t("view.restart"), matches: (vm) => Boolean(vm.restart_needed) },
       { id: "foreign", label: t("view.foreign"), matches: (vm) => vm.ours === false },
     ],
     chips: [

@@ -107,6 +107,6 @@ def test_generated_client_has_all_routes_and_reads_the_answers(node, tmp_path: P
         "200 Operation",
         "202 Accepted",
         "200 Vms",
-        "200 Vm",
+        "200 VmDetail",
         "404 Problem",
     ]

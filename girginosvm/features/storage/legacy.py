@@ -33,3 +33,8 @@ def ignore_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
 def name_in_request(db: Reader | Tx, request: PlacementRequest, pool: str) -> str:
     """Below feature level 3, name a pool as the request does: by its ID for a migration. Batches store such texts."""
     return request.pool
+
+
+def ignore_free_space(db: Reader | Tx, left_bytes: int, free_bytes: int) -> int:
+    """Below feature level 3, a pool can offer more than its free space."""
+    return left_bytes

@@ -30,6 +30,7 @@ class PoolCapacity(msgspec.Struct, frozen=True):
 class _PoolOnNode(Record, frozen=True, kw_only=True):
     node: str
     capacity_bytes: int
+    free_bytes: int
     problem: str
     left_bytes: int | None  # None if no pool of the file system is usable
 
@@ -52,7 +53,7 @@ def pool_capacity(db: Database, pool: str) -> PoolCapacity:
     pool_row = get_pool(db, pool)
     rows = db.load(
         _PoolOnNode,
-        "SELECT f.node, f.capacity_bytes, f.problem, ("
+        "SELECT f.node, f.capacity_bytes, f.free_bytes, f.problem, ("
         " SELECT min(free_bytes) + sum(allocated_bytes) - ifnull(sum(booked_bytes), 0) FROM pool_found o"
         " LEFT JOIN pool_load ON pool_load.pool = o.pool AND pool_load.node = o.node WHERE o.node = f.node AND"
         " o.problem = '' AND CASE f.filesystem WHEN '' THEN o.pool = f.pool ELSE o.filesystem = f.filesystem END"
@@ -62,8 +63,15 @@ def pool_capacity(db: Database, pool: str) -> PoolCapacity:
     nodes = {}
     for node in rows:
         reserve = node.capacity_bytes * pool_row.reserve_percent // 100
-        nodes[node.node] = PoolSpace((node.left_bytes or 0) - reserve, reserve, node.problem)
+        left_bytes = _at_most_free(db, node.left_bytes or 0, node.free_bytes)
+        nodes[node.node] = PoolSpace(left_bytes - reserve, reserve, node.problem)
     return PoolCapacity(pool_row.name, pool_row.path, nodes)
+
+
+@since(level=3, before=legacy.ignore_free_space)
+def _at_most_free(db: Database, left_bytes: int, free_bytes: int) -> int:
+    """A report that was on its way when a booking ended still counts that disk as booked."""
+    return min(left_bytes, free_bytes)
 
 
 def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str) -> None:

@@ -7,7 +7,7 @@ import pytest
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
-from girginosvm.features.storage.commands import AddPool, ForgetDisk
+from girginosvm.features.storage.commands import AddPool, ForgetDisk, ReportPool
 from girginosvm.features.storage.queries import ListDisks, ListPools
 from girginosvm.features.storage.reconciler import StorageReconciler
 from girginosvm.features.vm.commands import DestroyVm
@@ -82,6 +82,13 @@ async def test_space_of_a_forgotten_disk_is_not_offered_before_the_next_report(n
     node.delete_vm(vm)
     await node.used()
     node.engine.run(ForgetDisk(disk=ListDisks().fetch(node.engine.reader).items[0].id))
+    (pool,) = ListPools(filter="name=default").fetch(node.engine.reader).items
+    assert pool.available_bytes["h1"] == CAPACITY - RESERVE - 3 * GIB
+
+
+async def test_late_report_about_a_forgotten_disk_offers_no_more_than_is_free(node: Node) -> None:
+    sizes = {"capacity_bytes": CAPACITY, "free_bytes": CAPACITY - 3 * GIB, "allocated_bytes": 3 * GIB}
+    node.engine.run(ReportPool(pool=node.pools["default"], node=NODE, **sizes))
     (pool,) = ListPools(filter="name=default").fetch(node.engine.reader).items
     assert pool.available_bytes["h1"] == CAPACITY - RESERVE - 3 * GIB
 

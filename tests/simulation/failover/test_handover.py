@@ -162,19 +162,6 @@ def test_unprotected_vm_of_a_host_without_drbd_needs_a_promotion():
     simulate(scenario)
 
 
-def test_wait_for_the_other_copy_after_a_boot_is_no_failed_start():
-    async def scenario(cluster):
-        vm = await create_written_vm(cluster)
-        cluster.first.lose_power()
-        cluster.set_cuts({"drbd"})
-        cluster.first.start()
-        await cluster.run_for(100)
-        assert (cluster.answering(vm), cluster.reasons(vm)) == ([], [])
-        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 60)
-
-    simulate(scenario)
-
-
 def test_vm_that_does_not_start_moves_without_a_user():
     async def scenario(cluster):
         vm = await create_written_vm(cluster)

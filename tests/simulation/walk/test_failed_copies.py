@@ -95,6 +95,22 @@ def test_wait_for_the_other_copy_ends_by_itself_or_with_force(is_forced, seconds
     run_sequence(sequence)
 
 
+def test_wait_for_the_other_copy_is_no_failed_start():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await step(run, "ArmHa")
+        await run.do("cut_all_power", first="h1", seconds=45)
+        for _ in range(2):  # the other node is back, and its copy connects a moment later
+            with run.world.links[run.find_vm("web").id].edit() as resource:
+                resource.cut = not resource.cut
+            if not run.cluster.node("h2").is_on:
+                run.cluster.node("h2").start()
+            await run.do("wait", seconds=10)
+        assert run.cluster.list("ListEvents", filter="kind=vm.start-failed") == []
+
+    run_sequence(sequence)
+
+
 def test_vm_does_not_wait_for_a_copy_that_was_away_before_the_boot():
     async def sequence(run):
         await step(run, "PrepareVm", vm="web")

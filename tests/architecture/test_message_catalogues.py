@@ -34,6 +34,7 @@ CATALOGUE_LINE = re.compile(r'^  ("(?:[^"\\]|\\.)+"): ("(?:[^"\\]|\\.)*"),$', re
 PROGRAMS = (
     "girginosvm",
     "systemctl",
+    "sysctl",
     "journalctl",
     "grep",
     "dmesg",

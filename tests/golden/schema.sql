@@ -47,6 +47,7 @@ CREATE TABLE center_found (
 CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;
+CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER disk_kept_booked AFTER INSERT ON disk_kept BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.size_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -115,12 +116,18 @@ CREATE TABLE join_token (
   token_hash TEXT PRIMARY KEY, created_index INTEGER NOT NULL, created_by TEXT NOT NULL, expires_at_ms INTEGER NOT NULL,
   used_by TEXT NOT NULL
 , revoked_at_ms INTEGER) STRICT, WITHOUT ROWID;
+CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
+  DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
+END;
 CREATE TABLE "lease" (
   network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, vm TEXT NOT NULL,
   nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, address, mac)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_order ON lease (address, mac);
 CREATE INDEX lease_vm ON lease (vm, nic);
+CREATE TRIGGER lease6_added AFTER INSERT ON lease6 BEGIN
+  DELETE FROM released_address WHERE network = new.network AND version = 6 AND number = new.number;
+END;
 CREATE TABLE lease6 (
   network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT PRIMARY KEY, vm TEXT NOT NULL,
   nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (network, number), UNIQUE (text, network)
@@ -243,6 +250,11 @@ CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+CREATE TABLE released_address (
+  network TEXT NOT NULL, version INTEGER NOT NULL, number INTEGER NOT NULL, released_index INTEGER NOT NULL,
+  at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX released_address_time ON released_address (at_ms);
 CREATE TRIGGER pinning_replica_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
     UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);

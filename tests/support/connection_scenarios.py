@@ -173,6 +173,24 @@ def packets_that_a_routed_vm_refuses_are_counted_and_not_tracked(lab):
     assert "girginosvm_routed" not in node.run("nft", "list tables")
 
 
+def open_connections_end_on_request(lab):
+    lan, routed = add_bridged_network(lab), add_routed_network(lab)
+    for network, peer in ((routed, lab.outside), (lan, lab.create_guest(lan))):
+        guest, other = (lab.create_guest(network, firewall="ssh-only") for _ in range(2))
+        (client, server), kept = (peer.connect(each, each.address, 22) for each in (guest, other))
+        lab.run(SetPreset(vm=guest.id, name="web"))
+        assert_carries(client, server)
+        lab.run(ApplyFirewall(vm=guest.id, end_connections=True))
+        for end in (server, client):  # the guest first: its packet must not count as a new connection
+            end.sendall(b"late")
+        assert (received(client), received(server)) == (b"", b"")
+        assert_carries(*kept)
+        later = peer.connect(guest, guest.address, 80)
+        guest.node.restart_agent()
+        lab.run(ApplyFirewall(vm=guest.id))
+        assert_carries(*later)
+
+
 def each_guest_has_its_own_limit_of_connections(lab):
     set_limit(lab, LIMIT)
     routed, lan = add_routed_network(lab), add_bridged_network(lab)
@@ -266,6 +284,7 @@ SCENARIOS = {
     new_owner_of_an_address_inherits_no_connection_on_another_node: 2,
     vm_that_moves_leaves_only_its_connections_to_vms_that_stay: 2,
     packets_that_a_routed_vm_refuses_are_counted_and_not_tracked: 1,
+    open_connections_end_on_request: 1,
     each_guest_has_its_own_limit_of_connections: 1,
     ports_of_a_node_take_no_entries_and_can_be_redirected_to: 2,
     node_whose_uplink_is_a_bridge_relays_without_tracking: 2,

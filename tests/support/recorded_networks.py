@@ -54,7 +54,7 @@ def record_hosting_networks(log: LogRecorder) -> None:
     log.advance_time(1000)
     log.run(ReportFirewalls(node=NODE, firewalls=(FirewallReport(vm, 4, "no memory"),)))
     log.expect_refusal("group-in-use", RemoveGroup(group=group))
-    log.run(ApplyFirewall(vm=vm))
+    log.run(ApplyFirewall(vm=vm, end_connections=True))
     log.run(DestroyVm(vm=vm, force=True, purge=True))
     log.report_vm(vm, "gone", observed_generation=2)
     log.run(RemoveGroup(group=group))

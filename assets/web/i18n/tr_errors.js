@@ -360,6 +360,7 @@ export default {
   "the list of addresses is empty; to match all, leave it out": "adres listesi boş; tüm adresler için listeyi hiç vermeyin",
   "{part} is not a port from 1 to 65535, or a range such as 8000-8100": "{part}, 1 ile 65535 arasında bir port ya da 8000-8100 gibi bir aralık değil",
   "there is no VM {vm}": "{vm} sanal makinesi yok",
+  "the connections of VM {vm_name} cannot be ended: network {network} does not assign its addresses": "{vm_name} sanal makinesinin bağlantıları sonlandırılamıyor: adreslerini {network} ağı atamıyor",
   "VM {vm_name} cannot have a firewall: it was adopted, and its interfaces are in no network": "{vm_name} sanal makinesinde güvenlik duvarı kullanılamaz: sonradan yönetime alınmış ve arayüzleri hiçbir ağda değil",
   "there is no security group {name}": "{name} güvenlik grubu yok",
   "VMs in network {network} get the firewall {firewall}, but VM {vm} has none": "{network} ağındaki sanal makineler {firewall} güvenlik duvarını alır, ancak {vm} sanal makinesinin güvenlik duvarı yok",

@@ -28,6 +28,7 @@ from girginosvm.daemon.diagnostics.local_facts import (
     file_age_days,
     filesystem_facts,
     journal_facts,
+    kernel_table_facts,
     shutdown_facts,
 )
 from girginosvm.features.context import NodeContext
@@ -154,6 +155,7 @@ class Doctor:
             failed_networks=tables.failed_networks,
             networks_without_dns=tables.networks_without_dns,
             oversized_firewalls=tables.oversized_firewalls,
+            kernel_tables=kernel_table_facts(self._config),
             image_count=tables.image_count,
             missing_images=tables.missing_images,
             unknown_images=tables.unknown_images,

@@ -9,10 +9,12 @@ from typing import Final
 
 from girginosvm.core import settings
 from girginosvm.core.errors import Problem
+from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.settings import Settings
 from girginosvm.features.diagnostics import facts
 from girginosvm.http.certificates import tls
 from girginosvm.hypervisor import host_stats, systemd_units
+from girginosvm.hypervisor.conntrack import table_sizes
 from girginosvm.raft.status import Status
 
 _DAY_MS: Final = 86_400_000
@@ -72,6 +74,11 @@ async def shutdown_facts(config: Settings) -> facts.ShutdownUnits | None:
         is_active=await systemd_units.is_active(systemd_units.GUESTS_UNIT),
         libvirt_guests=systemd_units.libvirt_guests_actions() if is_on else None,
     )
+
+
+def kernel_table_facts(config: Settings) -> tuple[KernelTable, ...]:
+    """The tables that guests share with this host. None is examined where no real guests run."""
+    return () if config.witness or config.fake_host or config.root != "/" else table_sizes.observe()
 
 
 def file_age_days(path: Path, now_ms: int) -> int | None:

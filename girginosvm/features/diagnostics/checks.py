@@ -29,6 +29,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_replication,
     cluster.check_failover,
     node.check_networks,
+    node.check_kernel_tables,
     node.check_images,
     node.check_ports,
     node.check_operations,

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.diagnostics.responses import Quorum
 
@@ -201,6 +202,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     failed_networks: tuple[Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries
+    kernel_tables: tuple[KernelTable, ...] = ()
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()  # without their file on this node
     unknown_images: tuple[str, ...] = ()  # files that belong to no image of the cluster

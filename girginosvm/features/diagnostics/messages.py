@@ -92,6 +92,9 @@ MESSAGES: Final = {
     "shutdown.libvirt-guests": "libvirt-guests may save or start VMs without the cluster's decision "
     "(ON_SHUTDOWN={shutdown}, ON_BOOT={boot})",
     "shutdown.ok": "guests are shut down with this host",
+    "tables.small": "{name} is only {size}, so one guest can fill this table of the kernel and cut others off",
+    "tables.full": "{used} of {size} entries are in use ({name}); new connections fail when the table is full",
+    "tables.ok": "the kernel's tables of connections and neighbours have room",
     "selinux.label": "{path} has the SELinux type {type} instead of {expected}, so VMs that use it do not start",
     "selinux.ok": "all directories that VMs use have the right SELinux types",
     "machines.twice": "{domain} ({id}) is running on this host, but belongs to {name}: the VM may be running twice, "
@@ -180,6 +183,7 @@ ADVICE: Final = {
     "shutdown.start": "systemctl start girginosvm-guests",
     "shutdown.other": "set ON_SHUTDOWN=shutdown and ON_BOOT=ignore in /etc/sysconfig/libvirt-guests; on "
     "Debian in /etc/default/libvirt-guests",
+    "tables.raise": "sysctl -w {name}={wanted}",
     "selinux.fixed": "restorecon -R {path}",
     "selinux.pool": "semanage fcontext -a -t {expected} '{path}(/.*)?'; restorecon -R {path}",
     "machines.twice": "girginosvm vm show {id}; if the copy on this host is the wrong one: virsh destroy {domain}; "

@@ -18,6 +18,7 @@ MIN_FREE_INODES: Final = 100
 CA_EXPIRY_DAYS: Final = 60
 SERVER_EXPIRY_DAYS: Final = 25  # it is renewed 30 days before its end
 OPERATION_LATE_MINUTES: Final = 15
+FULL_TABLE_PERCENT: Final = 80
 _MAX_LISTED_ORPHANS: Final = 5
 
 
@@ -154,6 +155,23 @@ def check_replication(facts: Facts) -> list[Check]:
         names = ", ".join(state.separated)
         results.append(check_result("replication", "warn", "replication.separated", "replication", names=names))
     return results or [check_result("replication", "ok", "replication.ok", count=state.copies)]
+
+
+def check_kernel_tables(facts: Facts) -> list[Check]:
+    """The tables of connections and of neighbours are so large that no guest can fill them, and have room."""
+    results = []
+    for table in facts.kernel_tables:
+        name, size, used = table.parameter, table.size, table.used or 0
+        if size < table.needed:
+            code, wanted = "tables.small", table.needed
+        elif used * 100 >= size * FULL_TABLE_PERCENT:
+            code, wanted = "tables.full", 2 * size
+        else:
+            continue
+        results.append(
+            check_result("network", "warn", code, "tables.raise", name=name, size=size, used=used, wanted=str(wanted))
+        )
+    return results or ([check_result("network", "ok", "tables.ok")] if facts.kernel_tables else [])
 
 
 def check_selinux(facts: Facts) -> list[Check]:

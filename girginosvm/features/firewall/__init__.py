@@ -41,6 +41,7 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND),
         Holding("firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding("connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
         Holding("security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),  # made from the firewall
     ),
     handlers=_handlers,

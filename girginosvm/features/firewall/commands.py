@@ -24,6 +24,7 @@ from girginosvm.features.firewall.rules import (
     invalid,
 )
 from girginosvm.features.firewall.size_limit import require_room_in_firewall
+from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.timestamps import rfc3339
@@ -94,7 +95,8 @@ def _start_operation(tx: Tx, firewall: VmFirewall, expires_at_ms: int) -> Firewa
 )
 class SetFirewall(Command, frozen=True, kw_only=True):
     """A file replaces the whole firewall, or nothing if it has an error. Options replace only their part. Incoming
-    connections that no rule accepts are dropped, unless you set another default. Open connections stay open."""
+    connections that no rule accepts are dropped, unless you set another default. Open connections stay open, until
+    `fw apply --end-connections`."""
 
     vm: VmRef
     document: Document = ""
@@ -159,17 +161,36 @@ class SetPreset(Command, frozen=True, kw_only=True):
     audit="apply the firewall of VM {vm}",
     response=FirewallChange,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
+    examples=("girginosvm fw apply web01 --end-connections",),
 )
 class ApplyFirewall(Command, frozen=True, kw_only=True):
     """Waits until they are in force, and sets their counters to 0. `fw set` and `fw preset` do not need it."""
 
     vm: VmRef
+    end_connections: Annotated[
+        bool, field("Also end all open connections of the VM, so that only the present rules decide.", since=2)
+    ] = False
 
     def apply(self, tx: Tx) -> FirewallChange:
         firewall = service.get_firewall(tx, self.vm)
         service.store(tx, self.vm, firewall.policy, previous=firewall.previous, expires_at_ms=firewall.expires_at_ms)
+        if self.end_connections:
+            _end_connections(tx, firewall)
         return _start_operation(tx, firewall, firewall.expires_at_ms)
+
+
+def _end_connections(tx: Tx, firewall: VmFirewall) -> None:
+    """The node finds the connections of a VM by its addresses."""
+    for nic in interfaces_of(tx, firewall.vm):
+        if not nic.assigned:
+            detail = phrase(
+                "the connections of VM {vm_name} cannot be ended: network {network} does not assign its addresses",
+                vm_name=firewall.vm_name,
+                network=nic.network.name,
+            )
+            raise Conflict("firewall-unsupported", detail, hint=f"girginosvm vm reboot {firewall.vm_name}")
+    tx.execute("INSERT OR REPLACE INTO connection_reset VALUES (?, ?)", (firewall.vm, firewall.revision + 1))
 
 
 @action(

@@ -30,4 +30,10 @@ END;
 """,
         level=2,
     ),
+    # The last revision of a firewall with which a user has asked to end the connections of its VM.
+    SchemaChange(
+        2,
+        "CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n",
+        level=3,
+    ),
 )

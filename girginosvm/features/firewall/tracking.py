@@ -32,7 +32,7 @@ def load_tracking(
     """Return the tracking for these interfaces. ``with_firewall`` are taps. Earlier releases are left out."""
     node, settings, routing = context.node, context.settings, empty_routing(reader, context)
     arriving = set(reader.column("SELECT vm FROM vm_migration WHERE target = ? ORDER BY vm", (node,)))
-    resets: dict[str, int] = {}
+    resets = reader.mapping("SELECT vm, revision FROM connection_reset ORDER BY vm")
     interfaces = tuple(
         TrackedInterface(
             tap=nic.tap,

@@ -41,6 +41,7 @@ MANIFEST: Final = Feature(
         # A host that joins again brings the networks that only it has along, under its new ID.
         Holding("network", node=Delete(where="node = ?1 AND id NOT IN (SELECT network FROM vm_nic)", level=2)),
         Holding("network_problem", node=Delete(), network=Delete()),
+        Holding("released_address", network=Delete()),
         Holding("reservation", network=Delete()),
         # Leases go with their interface, which keeps the network from being deleted.
         Holding("lease", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND),

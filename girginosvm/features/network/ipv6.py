@@ -8,6 +8,7 @@ from typing import Final
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
 from girginosvm.core.host.networks import eui64_address, parse_address
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.network import released
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.records import Network
 from girginosvm.features.network.reservations import is_reserved, require_not_reserved
@@ -30,7 +31,7 @@ def lease_text(network: Network, address: ipaddress.IPv4Address | ipaddress.IPv6
 
 
 def assign_ipv6(tx: Tx, network: Network, *, vm: str, nic: int, mac: str, requested: str = "") -> None:
-    """Assign the requested lease or the lowest free one, if the network has IPv6."""
+    """Assign the requested lease or the one that has been free longest, if the network has IPv6."""
     if not network.cidr6:
         if requested:
             detail = phrase("network {network} does not assign IPv6 addresses", network=network.name)
@@ -39,7 +40,7 @@ def assign_ipv6(tx: Tx, network: Network, *, vm: str, nic: int, mac: str, reques
     net = ipaddress.IPv6Network(network.cidr6)
     if network.slaac and not _bits(network):
         requested = requested or str(eui64_address(network.cidr6, mac))
-    number = _requested_number(tx, network, net, requested) if requested else _lowest_free_number(tx, network, net)
+    number = _requested_number(tx, network, net, requested) if requested else _longest_free_number(tx, network, net)
     text = lease_text(network, net[number << _bits(network)])
     counted = number if number <= _MAX_NUMBER else None
     tx.insert("lease6", network=network.id, number=counted, text=text, mac=mac, vm=vm, nic=nic, at_ms=tx.log_time_ms)
@@ -81,20 +82,33 @@ def _requested_number(tx: Tx, network: Network, net: ipaddress.IPv6Network, requ
     return (int(address) - int(net[0])) >> _bits(network)
 
 
-def _lowest_free_number(tx: Tx, network: Network, net: ipaddress.IPv6Network) -> int:
+def _longest_free_number(tx: Tx, network: Network, net: ipaddress.IPv6Network) -> int:
+    """Return the lowest number that no VM has had, else the one that was released first."""
+
+    def is_assignable(number: int) -> bool:
+        text = lease_text(network, net[number << _bits(network)])
+        return text != network.gateway6 and not is_reserved(tx, network.id, text)
+
     def count_leases(first: int, last: int) -> LeaseCount:
         leases = tx.one(
             "SELECT count(*) AS count, max(number) AS top FROM lease6 WHERE network = ? AND number BETWEEN ? AND ?",
             (network.id, first, last),
         )
-        return LeaseCount(**leases) if leases else LeaseCount(0, None)
+        return released.count_with(
+            tx, LeaseCount(**leases) if leases else LeaseCount(0, None), network.id, 6, first, last
+        )
 
     first, last = 1 if _bits(network) else _FIRST_ADDRESS, min((net.num_addresses >> _bits(network)) - 1, _MAX_NUMBER)
+    ranges = [(first, last)]
     while first <= last and (number := lowest_free(first, last, count_leases)) is not None:
-        text = lease_text(network, net[number << _bits(network)])
-        if text != network.gateway6 and not is_reserved(tx, network.id, text):
+        if is_assignable(number):
             return number
         first = number + 1
+    while (number := released.oldest(tx, network.id, 6, ranges)) is not None:
+        if is_assignable(number):
+            return number
+        ranges = [part for low, high in ranges for part in ((low, min(high, number - 1)), (max(low, number + 1), high))]
+        ranges = [(low, high) for low, high in ranges if low <= high]
     raise ResourceExhausted(
         "addresses-exhausted", phrase("network {network} has no free address in {net}", network=network.name, net=net)
     )

@@ -118,4 +118,22 @@ END;
 """,
         level=3,
     ),
+    # Free addresses that a VM has had. ``number`` is that of the lease, and ``version`` that of IP.
+    SchemaChange(
+        7,
+        """
+CREATE TABLE released_address (
+  network TEXT NOT NULL, version INTEGER NOT NULL, number INTEGER NOT NULL, released_index INTEGER NOT NULL,
+  at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX released_address_time ON released_address (at_ms);
+CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
+  DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
+END;
+CREATE TRIGGER lease6_added AFTER INSERT ON lease6 BEGIN
+  DELETE FROM released_address WHERE network = new.network AND version = 6 AND number = new.number;
+END;
+""",
+        level=3,
+    ),
 )

@@ -10,7 +10,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network import legacy, reservations
+from girginosvm.features.network import legacy, released, reservations
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.ipv6 import assign_ipv6, guest_address
@@ -44,7 +44,7 @@ class Lease(msgspec.Struct, frozen=True):
 
 
 def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: str = "", address6: str = "") -> Lease:
-    """Assign a MAC address, and the lowest free addresses of a network or the requested ones."""
+    """Assign a MAC address, and the requested addresses, or those of a network that have been free longest."""
     network = get_network(tx, network_id)
     if network.project not in ("", project):
         detail = phrase(
@@ -57,7 +57,7 @@ def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: 
     mac = _mac(tx, vm, nic)
     text = ""
     if network.cidr:
-        number = _check_requested_address(tx, network, address) if address else _lowest_free_address(tx, network)
+        number = _check_requested_address(tx, network, address) if address else _longest_free_address(tx, network)
         text = _insert_lease(tx, network.id, number, vm=vm, nic=nic, mac=mac)
     elif address:
         detail = phrase("network {network} does not assign addresses: leave the address out", network=network.name)
@@ -126,7 +126,7 @@ def _unassignable_addresses(db: Database, network: Network) -> set[int]:
 
 
 def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str, addresses: tuple[str, ...]) -> Lease:
-    """Assign the address of a VM that returns after its host was declared lost: its former one, or the lowest free one
+    """Assign the address of a VM that returns after its host was declared lost: its former one, or a free one
     if that is unknown.
 
     Raises Conflict ``address-taken`` when another VM has the address by now, and ``bridge-unknown`` when the bridge has
@@ -150,7 +150,7 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
     reservations.release_device(tx, network.id, mac)  # `ipam sync` may have reserved it for this very VM
     assign_ipv6(tx, network, vm=vm, nic=nic, mac=mac, requested=next((text for text in addresses if ":" in text), ""))
     if network.cidr:
-        number = _check_existing_address(tx, network, address, node) if address else _lowest_free_address(tx, network)
+        number = _check_existing_address(tx, network, address, node) if address else _longest_free_address(tx, network)
         text = _insert_lease(tx, network.id, number, vm=vm, nic=nic, mac=mac)
     return Lease(network.id, bridge, mac, text, network.mtu)
 
@@ -197,6 +197,7 @@ def find_address_holder(
 
 def release(tx: Tx, vm: str, *, mac: str = "") -> None:
     """Delete the leases of a VM, or of one of its interfaces, and record who had them."""
+    released.record(tx, vm, mac)
     _record_holders(tx, "lease", vm, mac)
     tx.execute("DELETE FROM lease WHERE vm = ? AND ? IN ('', mac)", (vm, mac))
     _record_holders(tx, "lease6", vm, mac)
@@ -241,6 +242,7 @@ def holders_sql(table: str, until: str) -> str:
 
 def prune_history(tx: Tx, before_ms: int, limit: int) -> None:
     """Forget at most ``limit`` leases that ended before this time."""
+    released.prune(tx, before_ms, limit)
     tx.execute(
         "DELETE FROM lease_history WHERE id IN (SELECT id FROM lease_history WHERE until_ms < ? "
         "ORDER BY until_ms, id LIMIT ?)",
@@ -248,7 +250,9 @@ def prune_history(tx: Tx, before_ms: int, limit: int) -> None:
     )
 
 
-def _lowest_free_address(tx: Tx, network: Network) -> int:
+def _longest_free_address(tx: Tx, network: Network) -> int:
+    """Return the lowest address that no VM has had, else the one that was released first."""
+
     def count_leases(first: int, last: int) -> LeaseCount:
         params = (network.id, first, last)
         if network.kind == "nat":
@@ -264,12 +268,17 @@ def _lowest_free_address(tx: Tx, network: Network) -> int:
                 "WHERE network = ? AND address BETWEEN ? AND ?",
                 params,
             )
-        return LeaseCount(**leases) if leases else LeaseCount(0, None)
+        return released.count_with(
+            tx, LeaseCount(**leases) if leases else LeaseCount(0, None), network.id, 4, first, last
+        )
 
-    for first, last in assignable_ranges(tx, network):
+    ranges = assignable_ranges(tx, network)
+    for first, last in ranges:
         free = lowest_free(first, last, count_leases)
         if free is not None:
             return free
+    if (free := released.oldest(tx, network.id, 4, ranges)) is not None:
+        return free
     raise ResourceExhausted(
         "addresses-exhausted",
         phrase(

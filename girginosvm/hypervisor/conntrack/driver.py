@@ -32,8 +32,7 @@ class KernelConnections:
 
     async def apply(self, spec: TrackingSpec) -> None:
         """See ``Connections``. Entries are deleted also if the kernel refuses the rules."""
-        if spec.interfaces:
-            await asyncio.to_thread(table_sizes.enlarge, len(spec.interfaces), spec.max_connections)
+        await asyncio.to_thread(table_sizes.enlarge, len(spec.interfaces), spec.max_connections)
         if spec == self._applied and not self._tables.are_changed():
             return
         self._applied = None

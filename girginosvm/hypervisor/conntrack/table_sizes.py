@@ -32,7 +32,7 @@ def needed_connections(interfaces: int, max_connections: int, memory_bytes: int)
 
 
 def enlarge(interfaces: int, max_connections: int) -> None:
-    """Raise the sizes that are too small. Where that is not allowed, as in a container, `doctor` names them."""
+    """Raise the sizes that are too small. A node in a container may not, and then keeps those of its host."""
     connections = needed_connections(interfaces, max_connections, _memory_bytes())
     sizes = {"netfilter/nf_conntrack_buckets": connections // _ENTRIES_PER_BUCKET, _CONNECTIONS: connections}
     for name in _NEIGHBOURS:  # above the second threshold, each new entry makes the kernel search for old ones
@@ -44,7 +44,11 @@ def enlarge(interfaces: int, max_connections: int) -> None:
 
 
 def observe() -> tuple[KernelTable, ...]:
-    """Return the tables whose size this process can see, each with the size that a host with one guest needs."""
+    """Return the tables, each with the size that a host with one guest needs.
+
+    A network namespace has none: it shares those of the host outside, and sees neither their use nor all sizes."""
+    if get_parameter(_NEIGHBOURS[0]) is None:
+        return ()
     needed = {_CONNECTIONS: _MIN_CONNECTIONS} | dict.fromkeys(_NEIGHBOURS, _NEEDED_NEIGHBOURS)
     used = {_CONNECTIONS: get_parameter("netfilter/nf_conntrack_count")}
     return tuple(

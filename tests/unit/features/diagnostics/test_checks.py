@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from girginosvm.cli import command_table, commands
+from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.messages import message
 from girginosvm.features.diagnostics import checks, facts
@@ -76,6 +77,7 @@ CA = facts.Certificate("ca", "/var/lib/girginosvm/pki/ca.crt", 10, 3640)
 SERVER = facts.Certificate("server", "/var/lib/girginosvm/pki/server.pem", 10, 80)
 HYPERVISOR = facts.Hypervisor("9.0.0", "7.2.0", "kvm", "a guest ran")
 POOL = facts.PoolReport("default", 100 * GIB, 60 * GIB, 5, "")
+CONNECTIONS = "net.netfilter.nf_conntrack_max"
 HEALTHY = Facts(
     quorum=QUORUM,
     journal=JOURNAL,
@@ -92,6 +94,7 @@ HEALTHY = Facts(
     pools=(POOL,),
     replication=facts.Replication(2, ()),
     failed_networks=(),
+    kernel_tables=(KernelTable(CONNECTIONS, 1000, 1000, 799),),
     image_count=2,
     ports=(facts.Port(1996, "panel and API", is_listening=True), facts.Port(1995, "Raft", is_listening=True)),
     running_operations=(facts.RunningOperation("op1", "vm.create", "web01", "building", 2),),
@@ -278,6 +281,8 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"shutdown_units": facts.ShutdownUnits(False)}, "shutdown", "warn", "would cut the power of its guests"),
     ({"shutdown_units": facts.ShutdownUnits(True, ("suspend", "ignore"))}, "shutdown", "warn", "ON_SHUTDOWN=suspend"),
     ({"shutdown_units": facts.ShutdownUnits(True, ("shutdown", "start"))}, "shutdown", "warn", "ON_BOOT=start"),
+    ({"kernel_tables": (KernelTable(CONNECTIONS, 999, 1000),)}, "network", "warn", "nf_conntrack_max is only 999"),
+    ({"kernel_tables": (KernelTable(CONNECTIONS, 1000, 1000, 800),)}, "network", "warn", "800 of 1,000 entries"),
     ({"tokens_without_expiry": ("billing",)}, "tokens", "warn", "billing"),
     ({"token_weakness": "it has 4 characters"}, "tokens", "fail", "is not safe: it has 4 characters"),
     ({"reconciler_errors": ("network: bridge br0 cannot be made",)}, "work", "warn", "bridge br0 cannot be made"),

@@ -23,7 +23,7 @@ from tests.support.node_records import create_cluster, create_vm
 # The tables with a column "vm" whose rows stay behind.
 TABLES_LEFT_OUT = {
     "the node reports it again": {"vm_restart", "firewall_found", "replica_found", "announcement", "vm_uefi"},
-    "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history"},
+    "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
     "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "ha_vm"},
     "the firewall comes with the rules of its groups": {"security_group_use"},
     "a join waits for it, or the disks become retained ones": {"vm_leftover"},

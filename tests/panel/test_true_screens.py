@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import date, timedelta
 from typing import Any
 
@@ -23,8 +24,10 @@ def busy_vm(node: Node) -> str:
     """A VM whose events and operations have pushed those of ``app-4`` out of the newest rows."""
     create_vm(node, "app-4", external_id="INV-2044")
     vm = create_vm(node, "busy", start=False)
-    for number in range(NEWEST_ROWS + 5):
-        node.call("POST", f"/v1/vms/{vm}/settings", {"disk_iops": 100 + number})
+    changes = [{"disk_iops": 100 + number} for number in range(NEWEST_ROWS + 5)]
+    with ThreadPoolExecutor(16) as pool:  # simultaneous commands share their writes to the disk
+        answers = list(pool.map(lambda change: node.call("POST", f"/v1/vms/{vm}/settings", change), changes))
+    assert all(answer["operation"] for answer in answers)
     return vm
 
 
@@ -51,7 +54,7 @@ def test_filter_finds_events_that_are_older_than_the_newest_rows(page: Page, tur
 
 
 @pytest.mark.usefixtures("busy_vm")
-def test_older_events_are_loaded_and_limited_to_days(page: Page, node: Node) -> None:
+def test_older_events_are_loaded_and_limited_to_days(page: Page) -> None:
     visit(page, "overview")
     expect(page.locator(".section-head", has_text="Last hour")).to_contain_text("at least")
     visit(page, "events")

@@ -218,6 +218,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_post("/v1/auth/logout", _empty)
     application.router.add_get("/v1/health", _health)
     application.router.add_get("/v1/mirror", _mirror)
+    application.router.add_get("/v1/load/nodes", _no_host_load)
     application.router.add_get("/v1/cpu-models", _cpu_models)
     application.router.add_get("/v1/cpu-models/default", _default_cpu_model)
     application.router.add_get("/v1/schema", show_schema)
@@ -277,6 +278,10 @@ async def _whoami(request: web.Request) -> web.Response:
 
 async def _health(_: web.Request) -> web.Response:
     return web.json_response({"node": "n1", "version": "0.1.0", "applied_index": 1, "halted": ""})
+
+
+async def _no_host_load(_: web.Request) -> web.Response:
+    return web.json_response({"items": []})
 
 
 async def _mirror(_: web.Request) -> web.Response:

@@ -19,6 +19,12 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import SHOWN_TEXT
 
 _SQL: Final = "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node"
+# How users see problems that commands store, by their beginning. Stored texts never change.
+_SHOWN_PROBLEMS: Final = {
+    "overtaken by a later request: ": "replaced by a newer request: ",
+    "given up by ": "marked as failed by ",
+}
+_SHOWN_PROBLEM_SQL: Final = ", ".join(f"replace(problem, '{old}', '{new}')" for old, new in _SHOWN_PROBLEMS.items())
 COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "subject_name", "state", "actor")} | {
     "step": f"{SHOWN_TEXT}(step, 'step')",
     "node": "node_name",
@@ -26,13 +32,7 @@ COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "s
     "finished_at": "finished_at_ms",
     # This is all that a row shows, for `search~word`.
     "search": f"concat_ws(' ', kind, subject_name, subject_id, node, node_name, actor, {SHOWN_TEXT}(step, 'step'), "
-    "problem)",
-}
-
-# How users see problems that commands store, by their beginning. Stored texts never change.
-_SHOWN_PROBLEMS: Final = {
-    "overtaken by a later request: ": "replaced by a newer request: ",
-    "given up by ": "marked as failed by ",
+    f"{_SHOWN_PROBLEM_SQL})",
 }
 
 

@@ -11,7 +11,7 @@ from girginosvm.core.host.networks import parse_network, reserved_reason
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network import legacy, shared_bridges
+from girginosvm.features.network import legacy
 from girginosvm.features.network.definition import is_public, prefixes
 from girginosvm.features.network.records import AddressSpace, all_networks
 from girginosvm.state.records import Database, Record
@@ -34,7 +34,7 @@ def find_overlap(
     ``others`` are created together with it, and ``replaces`` is its ID if it exists already.
 
     Addresses that nodes route to a bridge must not belong to anything else that they have to reach. Bridged networks
-    may overlap each other, except on one bridge and for the public addresses of a VLAN. VPCs may overlap everything.
+    may overlap each other, except for the public addresses of a VLAN. VPCs may overlap everything.
     """
     if network.kind == "vpc":
         return ""
@@ -48,9 +48,9 @@ def find_overlap(
                 vlan=network.vlan,
                 bridge=other.bridge,
             )
-        must_differ = network.kind in _ROUTED_KINDS or other.kind in _ROUTED_KINDS or _share_bridge(db, network, other)
+        is_routed = network.kind in _ROUTED_KINDS or other.kind in _ROUTED_KINDS
         for net, taken in itertools.product(own, map(ipaddress.ip_network, prefixes(other))):
-            if net.overlaps(taken) and (must_differ or ((network.vlan or other.vlan) and is_public(str(net)))):
+            if net.overlaps(taken) and (is_routed or ((network.vlan or other.vlan) and is_public(str(net)))):
                 return phrase("{net} overlaps {taken} of network {name}", net=net, taken=taken, name=other.name)
     for (address, name), net in itertools.product(node_addresses(db).items(), own):
         if network.kind in _ROUTED_KINDS and ipaddress.IPv4Address(address) in net:
@@ -61,10 +61,6 @@ def find_overlap(
                 name=name,
             )
     return ""
-
-
-def _share_bridge(db: Database, network: AddressSpace, other: AddressSpace) -> bool:
-    return network.bridge == other.bridge and not shared_bridges.find_sharing_obstacle(db, network, other)
 
 
 @since(level=2, before=legacy.find_import_conflict)

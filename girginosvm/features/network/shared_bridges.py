@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import ipaddress
+import itertools
+
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import legacy
+from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.records import AddressSpace
 from girginosvm.state.records import Database
 from girginosvm.state.versions import since
@@ -20,4 +24,7 @@ def find_sharing_obstacle(db: Database, network: AddressSpace, other: AddressSpa
         return phrase("networks can share a bridge only if each of them assigns addresses (--cidr or --cidr6)")
     if (network.vlan, network.mtu) != (other.vlan, other.mtu):
         return phrase("a further subnet on it needs --vlan {vlan} --mtu {mtu}", vlan=other.vlan, mtu=other.mtu)
+    for net, taken in itertools.product(*(map(ipaddress.ip_network, prefixes(each)) for each in (network, other))):
+        if net.overlaps(taken):
+            return phrase("{net} overlaps {taken} of network {name}", net=net, taken=taken, name=other.name)
     return ""

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from girginosvm.features.center.commands import PromoteCenter
 from girginosvm.features.firewall.commands import ApplyFirewall, SetFirewall, SetPreset
 from girginosvm.features.firewall.handlers import show_firewall
 from girginosvm.features.firewall.queries import ShowFirewall
@@ -31,6 +32,11 @@ def tracked(node, text):
 def set_limit(lab, limit):
     for node in lab.nodes:
         node.context.settings = msgspec.structs.replace(node.context.settings, max_connections=limit)
+    lab.reconcile()
+
+
+def promote(lab, port):
+    lab.engine.run(PromoteCenter(node=lab.nodes[0].id, bind=f"0.0.0.0:{port}", public_url="https://panel.example"))
     lab.reconcile()
 
 
@@ -71,8 +77,8 @@ def guests_behind_nat_take_no_port_of_their_node(lab):
             assert 17_000 <= server.getpeername()[1] < 49_152
     node, server = lab.nodes[0], udp(lab.outside, 53)
     node.context.settings = msgspec.structs.replace(node.context.settings, raft_port=20_000)
-    lab.reconcile()
-    for port in (20_000, 20_001):
+    promote(lab, 19_999)
+    for port in (19_999, 20_000, 20_001):
         udp(guests[OUTSIDE], port).sendto(b"question", (OUTSIDE, 53))
     assert server.recvfrom(100)[1] == (node.address, 20_001)
 
@@ -216,6 +222,7 @@ def each_guest_has_its_own_limit_of_connections(lab):
 def ports_of_a_node_take_no_entries_and_can_be_redirected_to(lab):
     first, second = lab.nodes
     put_uplink_into_a_bridge(first)
+    promote(lab, 1997)
     vpc = add_vpc(lab)
     near, far = lab.create_guest(vpc, firewall="locked"), lab.create_guest(vpc, 1)
     assert_carries(*near.connect(far, far.address, 22))

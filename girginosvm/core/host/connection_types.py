@@ -47,6 +47,7 @@ class TrackingSpec(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[str, ...] = ()
     api_port: int = 1996
     raft_port: int = 1995
+    center_port: int = 1996  # that of the API, unless the node is a center
 
 
 class KernelTable(msgspec.Struct, frozen=True):

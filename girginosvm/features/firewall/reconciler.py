@@ -70,6 +70,7 @@ class FirewallReconciler:
         "vm_migration",
         "replica",
         "member",
+        "center",
     )
     resync_s = 15.0
 

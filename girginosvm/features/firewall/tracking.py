@@ -6,6 +6,7 @@ from collections.abc import Collection
 from typing import Final
 
 from girginosvm.core.host.connection_types import ReleasedAddress, TrackedInterface, TrackingSpec
+from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.load_desired import empty_routing
 from girginosvm.features.network.records import Interface
@@ -48,6 +49,7 @@ def load_tracking(
         for nic in nics
     )
     releases = reader.load(_Release, _RELEASES, (max(released_from_ms, reader.log_time_ms - _LONGEST_IDLE_MS),))
+    bind = reader.value("SELECT bind FROM center WHERE node = ?", (node,)) or ""
     return TrackingSpec(
         interfaces=interfaces,
         released=tuple(
@@ -59,4 +61,5 @@ def load_tracking(
         nodes=routing.nodes,
         api_port=settings.port,
         raft_port=settings.raft_port,
+        center_port=parse_host_port(bind)[1] if is_host_port(bind) else settings.port,
     )

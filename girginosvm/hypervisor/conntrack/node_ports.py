@@ -13,7 +13,6 @@ from girginosvm.core.host.network_types import VXLAN_PORT
 from girginosvm.hypervisor.conntrack.masquerading import FIRST_PORT, LAST_PORT
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
-_CENTER_PORT: Final = 1997
 _DRBD_PORTS: Final = "7789-7988"
 # The source port of the packet that an ICMP error is about. Path MTU discovery needs these errors, and a firewall of
 # the host would drop them as invalid.
@@ -66,8 +65,8 @@ def _arriving_rules(spec: TrackingSpec) -> list[str]:
 
 
 def _translation_guard(spec: TrackingSpec) -> str:
-    """The settings may put a port of the node among those that masquerading gives to guests."""
-    ports = [port for port in (spec.api_port, spec.raft_port) if FIRST_PORT <= port <= LAST_PORT]
+    """An administrator may put a port of the node among those that masquerading gives to guests."""
+    ports = [port for port in (spec.api_port, spec.raft_port, spec.center_port) if FIRST_PORT <= port <= LAST_PORT]
     if not ports:
         return ""
     rule = f"ct status snat ct direction original meta l4proto {{ tcp, udp }} th sport {one_of(ports)} drop"
@@ -79,7 +78,7 @@ def _family(spec: TrackingSpec) -> str:
 
 
 def _tcp_ports(spec: TrackingSpec) -> str:
-    return one_of(sorted((spec.api_port, spec.raft_port, _CENTER_PORT)))
+    return one_of(sorted((spec.api_port, spec.raft_port, spec.center_port)))
 
 
 def _nodes(spec: TrackingSpec) -> str:

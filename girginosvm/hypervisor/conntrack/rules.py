@@ -21,7 +21,7 @@ INCOMING_FACTOR: Final = 4
 # Guests behind NAT share the ports of their node. With the default limit, one can take about half of them.
 _TRANSLATED_DIVISOR: Final = 4
 # The kernel checks all connections of a counter for each new one. So each guest has many counters with a small share.
-_CONNECTIONS_PER_COUNTER: Final = 256
+_CONNECTIONS_PER_COUNTER: Final = 128
 _FROM_GUEST: Final = f"meta mark & {marks.GUEST:#x} != 0"
 _NEW: Final = "ct state new ct status & confirmed == 0"
 _DROP_ENDED: Final = f"ct mark & {marks.ENDED:#x} != 0 meta l4proto tcp drop"

@@ -46,14 +46,16 @@ def test_new_vm_gets_node_disk_mac_and_lowest_free_address(engine: Engine) -> No
     assert [vm.addresses for vm in ListVms().fetch(engine.reader).items] == [["192.168.196.2"], ["192.168.196.3"]]
 
 
-def test_released_address_is_assigned_next(engine: Engine) -> None:
+def test_released_address_is_assigned_next_only_on_request(engine: Engine) -> None:
     image = engine.furnish()
     first = engine.run(create(engine, image, "a"))["vm"]
     engine.run(create(engine, image, "b"))
     engine.run(DestroyVm(vm=first, purge=True, force=True))
     engine.run(ReportVm(vm=first, node=NODE, state="gone", observed_generation=2))
     third = engine.run(create(engine, image, "c"))["vm"]
-    assert ShowVm(vm=third).fetch(engine.reader).addresses == ["192.168.196.2"]
+    assert ShowVm(vm=third).fetch(engine.reader).addresses == ["192.168.196.4"]
+    fourth = engine.run(create(engine, image, "d", address="192.168.196.2"))["vm"]
+    assert ShowVm(vm=fourth).fetch(engine.reader).addresses == ["192.168.196.2"]
 
 
 @pytest.mark.parametrize(

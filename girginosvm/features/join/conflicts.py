@@ -13,7 +13,7 @@ from girginosvm.features.join import legacy
 from girginosvm.features.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
 from girginosvm.features.membership.service import abandoned_join, lost_node_named
 from girginosvm.features.network import service as networks
-from girginosvm.features.network.overlaps import find_import_conflict
+from girginosvm.features.network.overlaps import SHARED_BRIDGES_LEVEL, find_import_conflict
 from girginosvm.features.network.records import AddressSpace, Network, network_named, networks_on_bridge
 from girginosvm.features.network.shared_bridges import find_sharing_obstacle
 from girginosvm.state.reader import Reader
@@ -104,7 +104,9 @@ def _find_network_conflict(db: Reader | Tx, network: ImportedNetwork, inventory:
             owner = f"{owners[0].name} ({owners[0].cidr or 'without addresses'})"
             return f"network {network.name} uses bridge {network.bridge}, and so does the cluster's network {owner}"
         earlier = inventory.networks[: inventory.networks.index(network)]
-        for sibling in (_address_space(each) for each in earlier if each.bridge == network.bridge):
+        # Below level 3 only the check before the entry may refuse this: nodes of 0.2.0 apply the entry without it.
+        siblings = earlier if db.level >= SHARED_BRIDGES_LEVEL or not isinstance(db, Tx) else ()
+        for sibling in (_address_space(each) for each in siblings if each.bridge == network.bridge):
             if obstacle := find_sharing_obstacle(db, _address_space(network), sibling):
                 return f"network {network.name} cannot be taken over: {obstacle}"
         reason = find_import_conflict(db, _address_space(network), tuple(map(_address_space, earlier)))

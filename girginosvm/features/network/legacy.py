@@ -73,6 +73,11 @@ def find_import_conflict(db: Database, network: AddressSpace, others: tuple[Addr
     return ""
 
 
+def shares_no_bridge(db: Database, network: AddressSpace, other: AddressSpace) -> bool:
+    """Below feature level 3, a VLAN has one network even on the same bridge."""
+    return False
+
+
 def find_sharing_obstacle(db: Database, network: AddressSpace, other: AddressSpace) -> Message | str:
     """Refuse every second network on a bridge, as feature levels 1 and 2 do."""
     return phrase("a bridge can have several networks only after all nodes were upgraded")

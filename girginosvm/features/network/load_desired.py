@@ -15,6 +15,8 @@ from girginosvm.features.network.node_addresses import all_node_addresses, membe
 from girginosvm.features.network.records import Interface, Network, all_networks, interfaces
 from girginosvm.state.reader import Reader
 
+# From this feature level on, nodes report all their addresses, so that ports can be closed for other ones.
+_ALL_ADDRESSES_LEVEL = 3
 # From this feature level on, nodes report the networks that they cannot set up.
 _PROBLEM_REPORTS_LEVEL: Final = 2
 
@@ -100,9 +102,10 @@ def load_management(reader: Reader, context: NodeContext) -> tuple[ManagementEnd
     endpoints = [*member_endpoints(reader), *(parse_host_port(bind) for bind in binds if is_host_port(bind))]
     has_peers = reader.value("SELECT 1 FROM member WHERE id <> ? ORDER BY id", (context.node,))
     adopted = reader.column("SELECT id FROM vm WHERE node = ? AND adopted = 1 ORDER BY id", (context.node,))
+    is_closed = settings.members_only and reader.level >= _ALL_ADDRESSES_LEVEL
     management = ManagementEndpoints(
         addresses=all_node_addresses(reader),
         ports=tuple(sorted({settings.port, settings.raft_port, *(port for _, port in endpoints)})),
-        raft_port=settings.raft_port if has_peers and settings.members_only else 0,
+        raft_port=settings.raft_port if has_peers and is_closed else 0,
     )
     return management, frozenset(adopted)

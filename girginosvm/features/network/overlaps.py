@@ -17,6 +17,8 @@ from girginosvm.features.network.records import AddressSpace, all_networks
 from girginosvm.state.records import Database, Record
 from girginosvm.state.versions import since
 
+# From this feature level on, a bridge and a VLAN can have several networks.
+SHARED_BRIDGES_LEVEL: Final = 3
 _ROUTED_KINDS: Final = ("nat", "routed")
 
 
@@ -41,7 +43,7 @@ def find_overlap(
     own = [ipaddress.ip_network(text) for text in prefixes(network)]
     existing = [other for other in all_networks(db) if other.id != replaces]
     for other in (other for other in (*existing, *others) if other.kind != "vpc"):
-        if network.vlan and network.vlan == other.vlan and network.bridge != other.bridge:
+        if network.vlan and network.vlan == other.vlan and not _shares_bridge(db, network, other):
             return phrase(
                 "network {name} has VLAN {vlan}; a further subnet in it needs --bridge {bridge}",
                 name=other.name,
@@ -61,6 +63,11 @@ def find_overlap(
                 name=name,
             )
     return ""
+
+
+@since(level=SHARED_BRIDGES_LEVEL, before=legacy.shares_no_bridge)
+def _shares_bridge(db: Database, network: AddressSpace, other: AddressSpace) -> bool:
+    return network.bridge == other.bridge
 
 
 @since(level=2, before=legacy.find_import_conflict)

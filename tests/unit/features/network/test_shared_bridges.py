@@ -1,6 +1,6 @@
 """A bridge, with or without a VLAN, can have several subnets."""
 
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import pytest
 
@@ -8,12 +8,15 @@ from girginosvm import __version__
 from girginosvm.core.errors import Problem
 from girginosvm.features.arpguard.commands import PinGateway
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
+from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.join.conflicts import find_conflicts
+from girginosvm.features.membership.join_tokens import RecordJoinToken
 from girginosvm.features.membership.responses import ImportedNetwork, NodeInventory
 from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.queries import find_id
 from girginosvm.features.node.commands import ReportRelease
 from tests.support.feature_engine import NODE, Engine
+from tests.support.member_records import THIRD
 from tests.support.node_records import create_vm
 
 FIRST = {"name": "first", "bridge": "br-vsw", "cidr": "203.0.113.160/29", "gateway": "203.0.113.161", "vlan": 4001}
@@ -62,6 +65,19 @@ def test_node_with_two_subnets_joins_a_cluster_that_knows_them(level, count):
     inventory = NodeInventory(networks=tuple(ImportedNetwork(kind="bridge", **fields) for fields in (FIRST, SECOND)))
     with closing(Engine(level=level)) as engine:
         assert len(find_conflicts(engine.reader, "n2", "192.0.2.12:1995", inventory, release="0.3.0", level=3)) == count
+
+
+@pytest.mark.parametrize(("vlan", "members"), [(0, 1), (4001, 0)])
+def test_admission_at_level_2_has_the_outcome_of_0_2_0(vlan, members):
+    """A node of that release may have proposed it, and it refuses only a second network in a VLAN."""
+    networks = tuple(ImportedNetwork(kind="bridge", **fields | {"vlan": vlan}) for fields in (FIRST, SECOND))
+    addresses = {"address": "192.0.2.3:1995", "api": "192.0.2.3:1996"}
+    with closing(Engine(level=2)) as engine:
+        engine.run(RecordJoinToken(token_hash="e" * 64))
+        brought = NodeInventory(networks=networks)
+        with pytest.raises(Problem, match="VLAN 4001") if vlan else nullcontext():
+            engine.run(AdmitMember(token_hash="e" * 64, member=THIRD, name="n3", brought=brought, level=3, **addresses))
+        assert len(engine.rows("SELECT id FROM member")) == members
 
 
 def test_upgrade_keeps_networks_and_pins_and_allows_the_second_subnet():

@@ -64,7 +64,9 @@ class _Archive:
             )
 
     def extract_disk(self, write: Callable[[bytes], None]) -> Ovf:
-        for algorithm, name, digest in _CHECKSUM.findall(self._small_file(".mf").decode("utf-8-sig", "replace")):
+        # The codec utf-8-sig would be imported here, after this process has given up root.
+        manifest = self._small_file(".mf").decode("utf-8", "replace").removeprefix("\ufeff")
+        for algorithm, name, digest in _CHECKSUM.findall(manifest):
             self._checksums[_base_name(name)] = (re.sub("2?-", "", algorithm).lower(), digest.lower())
         description = ovf.parse_ovf(self._small_file(".ovf"))
         name, members = self._find_disk(description.disks)

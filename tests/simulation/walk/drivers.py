@@ -88,6 +88,19 @@ class Volumes(FakeVolumes):
 
 
 class Snapshots(FakeSnapshots):
+    def __init__(self, host):
+        super().__init__(host.state, host.domains)
+        self._host = host
+
+    async def export(self, snapshot, source, target):
+        await super().export(snapshot, source, target)
+        if resource := self._host.replicas.find(source.path):
+            try:
+                self._host.replicas.read(resource["vm"])
+            except OSError as error:
+                raise HostError("program-failed", str(error)) from error
+            self._host.write(target.path, self._host.read(source.path))
+
     async def create(self, spec):
         _require_space(self._state, str(Path(spec.disks[0].path).parent))
         return await super().create(spec)

@@ -91,3 +91,14 @@ def test_start_of_a_clone_fails_if_the_clone_is_cancelled():
         assert (start.state, event.actor) == ("failed", "h1")
 
     run_sequence(sequence)
+
+
+def test_clone_of_a_stopped_replicated_vm_has_its_last_write():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await step(run, "guests_write")
+        await step(run, "StopVm", vm="web", force=True)
+        await step(run, "CloneVm", vm="web", name="copy", start=False)
+        assert run.cluster.node("h1").host.read(run.find_vm("copy").disks[0].path).startswith("web/0")
+
+    run_sequence(sequence)

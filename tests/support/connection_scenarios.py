@@ -156,23 +156,25 @@ def vm_that_moves_leaves_only_its_connections_to_vms_that_stay(lab):
 def packets_that_a_routed_vm_refuses_are_counted_and_not_tracked(lab):
     network, (node,) = add_routed_subnet(lab), lab.nodes
     small, large = lab.create_guest(network), lab.create_guest(network)
-    many = [{"protocol": "tcp", "ports": str(port)} for port in range(80, 100)]  # they get chains of their own
-    document = msgspec.json.encode([*many, {"action": "drop", "protocol": "udp", "ports": "53"}]).decode()
-    lab.run(SetFirewall(vm=large.id, document=document))
+    refused = [{"action": "drop", "protocol": "udp", "ports": port} for port in ("53", "54")]
+    for guest, ports in ((small, [80]), (large, range(80, 100))):  # many rules get chains of their own
+        accepted = [{"protocol": "tcp", "ports": str(port)} for port in ports]
+        lab.run(SetFirewall(vm=guest.id, document=msgspec.json.encode(accepted + refused).decode()))
 
     def counters(guest):
         shown = node.call(show_firewall, node.context, ShowFirewall(vm=guest.id), ADMIN)
-        return [rule.packets for rule in shown.rules if rule.packets]
+        # The defaults also count what the bridge sends by itself.
+        return [rule.packets for rule in shown.rules if rule.packets and rule.origin == "vm"]
 
     for guest in (small, large):
         assert lab.outside.seen_as(guest, guest.address) == OUTSIDE
         for port in (53, 54):
             assert count_delivered(lab.outside, guest, guest.address, port, 2) == 0
         lab.outside.socket(socket.AF_INET6, socket.SOCK_DGRAM).sendto(b"x", (guest.address6, 53))
-    wait_until(lambda: (counters(small), counters(large)) == ([1, 5], [1, 3, 2]), 20, "the counters")
+    wait_until(lambda: (counters(small), counters(large)) == ([1, 3, 2], [1, 3, 2]), 20, "the counters")
     assert not tracked(node, "dport=53 ") + tracked(node, "dport=54 ")
     lab.run(ApplyFirewall(vm=large.id))
-    assert (counters(small), counters(large)) == ([1, 5], [])
+    assert (counters(small), counters(large)) == ([1, 3, 2], [])
     for guest in (small, large):
         lab.run(SetPreset(vm=guest.id, name="open"))
         assert lab.outside.seen_as(guest, guest.address, 22) == OUTSIDE

@@ -187,7 +187,8 @@ class Guest(Namespace):
         self.ip(
             *("link set eth0 up", *(f"address add {text} dev eth0" for text in config.get("addresses", ()))),
             *(
-                f"route add {route['to']} via {route['via']} dev eth0 {'onlink' if route.get('on-link') else ''}"
+                f"route add {route['to']} via {route['via']} dev eth0 scope {route.get('scope', 'global')}"
+                + (" onlink" if route.get("on-link") else "")
                 for route in config.get("routes", ())
             ),
             *([f"route add default via {config['gateway4']} dev eth0"] if "gateway4" in config else ()),

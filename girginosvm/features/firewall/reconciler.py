@@ -127,6 +127,7 @@ class FirewallReconciler:
         active = await driver.observe()
         if active == tuple(desired.filters) and self._is_written:
             return {}
+        self._is_written = False  # a write may fail after the filters are in force
         try:
             await driver.apply(tuple(desired.filters))
         except HostError as error:

@@ -48,3 +48,20 @@ async def test_only_the_request_to_end_connections_fails_when_the_host_refuses(n
 )
 def test_table_has_room_for_all_limits_as_far_as_the_memory_allows(interfaces, memory_gib, size):
     assert needed_connections(interfaces, 65_536, memory_gib * GIB) == size
+
+
+async def test_write_that_fails_after_the_filters_are_in_force_is_repeated(node, monkeypatch):
+    """The copies for routed VMs are written last."""
+    reconciler, apply, attempts = FirewallReconciler(node.context), node.host.filter.apply, []
+
+    async def fail_late(rules):
+        attempts.append(await apply(rules))
+        raise HostError("firewall-failed", "no memory")
+
+    await run_round(reconciler)
+    create_vm(node.engine, "web")
+    monkeypatch.setattr(node.host.filter, "apply", fail_late)
+    for _ in range(2):
+        with pytest.raises(HostError):
+            await run_round(reconciler)
+    assert len(attempts) == 2

@@ -28,6 +28,8 @@ for marker in "$instances/$vm"*/sem/*; do
 done
 """
 # At the first boot of a disk on which another VM has run. Both services read the ID only when they start.
+# Without netplan, systemd-networkd names itself to DHCP servers by it. Its start removes routes that others have added,
+# so the script waits for it.
 _RENEW_MACHINE_ID: Final = """\
 exists() { [ -e "$1" ]; }
 is_copy() {
@@ -38,10 +40,15 @@ is_copy() {
     return 1
 }
 if is_copy; then
-    for file in "${instances%/var/lib/*}/etc/machine-id" "${instances%/cloud/*}/dbus/machine-id"; do
+    root=${instances%/var/lib/*}
+    for file in "$root/etc/machine-id" "$root/var/lib/dbus/machine-id"; do
         [ -s "$file" ] && [ ! -L "$file" ] && echo "$vm" | tr -d - >"$file"
     done
-    systemctl try-restart --no-block systemd-journald.service systemd-networkd.service
+    systemctl try-restart --no-block systemd-journald.service
+    if grep -qs '^DHCP=ipv4' "$root"/etc/systemd/network/*cloud-init*; then
+        timeout 60 systemctl try-restart systemd-networkd.service
+        /lib/systemd/systemd-networkd-wait-online --timeout=60
+    fi
 fi
 """
 # A route is added only if it was missing at the first boot of the instance, right after cloud-init had written the

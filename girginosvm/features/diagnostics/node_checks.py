@@ -271,8 +271,17 @@ def check_networks(facts: Facts) -> list[Check]:
     if facts.oversized_firewalls:
         largest, size = max(facts.oversized_firewalls, key=lambda firewall: firewall[1])
         names = ", ".join(name for name, _ in facts.oversized_firewalls)
-        code = "network.large-firewall"
-        results.append(check_result("network", "warn", code, code, names=names, name=largest, size=size))
+        results.append(
+            check_result(
+                "network",
+                "warn",
+                "network.large-firewall",
+                "network.large-firewall",
+                names=names,
+                name=largest,
+                size=size,
+            )
+        )
     return results or [check_result("network", "ok", "network.ok")]
 
 

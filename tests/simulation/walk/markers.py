@@ -64,6 +64,8 @@ class Markers:
         """Compare all disks with the model. Call it when all operations have ended, and their events were read."""
         released, existing = [], {vm.id for vm in cluster.vms()}
         for command, fields, vm, request, clone in self._requests:
+            if command == "CloneVm" and clone not in existing and "vm.cloned" not in request.events:
+                continue  # it was deleted before it had its disks
             if command in _COPIES:
                 self._copy(command, fields, vm, clone)
             elif command == "DestroyVm" and vm.id in existing:

@@ -126,6 +126,7 @@ OTHER = changed(DISK, 3000, b"x")
 REFUSED_ARCHIVES = {
     "changed disk": ({"a.ovf": ovf("d"), "a.mf": manifest("d", OTHER), "d": DISK}, "checksum"),
     "VirtualBox": ({"d.raw": DISK, "a.mf": manifest("d.raw", OTHER, "SHA1 ({name}) = {sha1}")}, "checksum"),
+    "sha256sum": ({"d.raw": DISK, "a.mf": manifest("d.raw", OTHER, "{sha256}  {name}\n")}, "checksum"),
     "changed OVF": ({"a.ovf": ovf("d"), "a.mf": manifest("a.ovf", b""), "d": DISK}, "'a.ovf' does not have"),
     "two disks": ({"a.ovf": ovf("a", "b"), "a": DISK, "b": DISK}, "2 disks"),
     "one of two": ({"a.ovf": ovf("a.raw", "b.raw"), "a.raw": DISK}, "2 disks"),

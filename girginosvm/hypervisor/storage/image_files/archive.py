@@ -19,6 +19,11 @@ from girginosvm.hypervisor.storage.qcow2 import unsafe_image_error
 _MAX_MEMBERS: Final = 1000
 _DISK_NAME: Final = re.compile(r"\.(vmdk|vhdx?|vdi|qcow2|img|raw)(\.(gz|xz|bz2))?$", re.IGNORECASE)
 _CHECKSUM: Final = re.compile(r"(?im)^(MD5|SHA2?-?(?:1|256|512)) ?\((.{1,1000})\) ?= ?([0-9a-f]+)[ \r]*$")
+# A line as sha256sum and its like print it. The number of digits tells the algorithm.
+_ALGORITHMS: Final = {32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"}
+_PLAIN_CHECKSUM: Final = re.compile(
+    rf"(?im)^({'|'.join(f'[0-9a-f]{{{digits}}}' for digits in _ALGORITHMS)}) [ *]([^\r\n]{{1,1000}})\r?$"
+)
 
 
 class _SmallReads(io.BufferedReader):
@@ -68,6 +73,8 @@ class _Archive:
         manifest = self._small_file(".mf").decode("utf-8", "replace").removeprefix("\ufeff")
         for algorithm, name, digest in _CHECKSUM.findall(manifest):
             self._checksums[_base_name(name)] = (re.sub("2?-", "", algorithm).lower(), digest.lower())
+        for digest, name in _PLAIN_CHECKSUM.findall(manifest):
+            self._checksums[_base_name(name)] = (_ALGORITHMS[len(digest)], digest.lower())
         description = ovf.parse_ovf(self._small_file(".ovf"))
         name, members = self._find_disk(description.disks)
         chunks = (chunk for member in members for chunk in self._verified(member.name, self._chunks(member)))

@@ -69,7 +69,7 @@ class CommandLine:
             )
         except SystemExit as end:  # argparse has printed the help
             return int(end.code or 0)
-        for warning in getattr(invocation.options, "_warnings", ()):
+        for warning in (*getattr(invocation.options, "_warnings", ()), *arguments.rule_warnings(invocation)):
             self._console.print_message(f"{self._console.prog}: {warning}")
         if command["kind"] == "local":
             return self._run_local(invocation)

@@ -67,7 +67,7 @@ def _fetch_newest(client: Client, path: str, query: dict[str, Any], max_rows: in
         query["cursor"] = str(page.get("next") or "")
         if not query["cursor"]:
             return {"items": rows[::-1]}
-    console.print_message(f"These are the newest {max_rows}. For more: --limit N; for all: -f json, or a pipe.")
+    console.print_message(f"These are the newest {max_rows}. For more: --limit N; for all: -f json without --limit.")
     return {"items": rows[::-1]}
 
 

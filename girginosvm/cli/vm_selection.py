@@ -17,7 +17,7 @@ from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError, usage_error
 from girginosvm.core.parsing.conditions import Condition, parse_condition
 
-_BOOLEANS: Final = ("true", "false", "1", "0")
+_BOOLEANS: Final = ("true", "false", "yes", "no", "1", "0")
 _CHOICES: Final = {
     "state": (
         *("running", "stopped", "paused", "crashed", "failed"),
@@ -31,7 +31,7 @@ _CHOICES: Final = {
     "restart_needed": _BOOLEANS,
 }
 # The fields that are numbers, with the lowest value that a VM can have.
-_LOWEST: Final = {"vcpu": 1, "memory_mb": 1, "disk_gb": 0}
+_LOWEST: Final = {"vcpu": 1, "memory_mb": 64, "disk_gb": 0}
 _TIME_FIELD: Final = "created_at"
 _CHECK_VARIABLE: Final = "in a script, check the variable that it comes from"
 
@@ -50,7 +50,8 @@ def select_vms(invocation: Invocation, client: Client, console: Console) -> list
             raise usage_error(detail, f"{hint}; or leave the condition out")
     is_confirmed = getattr(options, "_yes", False) or invocation.values.get("confirm")
     if command.get("destructive") and not (is_confirmed or options._dry_run or confirmation.can_ask(console)):
-        detail = f"{command['name']} needs confirmation for {len(names)} VMs, but there is no terminal to ask on"
+        selected = f"{len(names)} VMs" if len(names) > 1 else "1 VM"
+        detail = f"{command['name']} needs confirmation for {selected}, but there is no terminal to ask on"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
     return Invocation(command, invocation.values | {"vm": names[0]}, options, names).for_each_name()
 
@@ -67,7 +68,7 @@ def _check_condition(condition: Condition) -> None:
     field, operator, value = condition
     if not value or (operator == "~" and not any(character.isalnum() for character in value)):
         raise usage_error(f"the condition {str(condition)!r} has no letter or digit to compare with", _CHECK_VARIABLE)
-    if operator in ("=", "!=") and value not in _CHOICES.get(field, (value,)):
+    if operator in ("=", "!=") and field in _CHOICES and value.lower() not in _CHOICES[field]:
         raise usage_error(f"{field} is never {value!r}", f"its values are {', '.join(_CHOICES[field])}")
     if operator[0] in "<>":
         _check_bound(condition)

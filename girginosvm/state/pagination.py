@@ -27,7 +27,7 @@ from girginosvm.state.sqlite import IN_ORDER, Row
 
 MAX_FILTER_CHARACTERS: Final = 1000
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]  # SQLite's range
-_BOOLEANS: Final = {"true": "1", "false": "0"}  # as they are stored
+_BOOLEANS: Final = {"true": "1", "false": "0", "yes": "1", "no": "0"}  # as they are stored
 _NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
 # Another condition inside a value: the user has not separated them with a comma.
 _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>)")
@@ -163,9 +163,9 @@ def _conditions(
         elif operator == "=" and field in indexed_fields:
             where.append(f"{column} = ?")
             params.append(value)
-        elif operator in ("=", "!=") and value in _BOOLEANS and has_numbers(column):
+        elif operator in ("=", "!=") and value.lower() in _BOOLEANS and has_numbers(column):
             where.append(f"CAST({column} AS TEXT) {'NOT ' if operator == '!=' else ''}IN (?, ?)")
-            params += [value, _BOOLEANS[value]]
+            params += [value, _BOOLEANS[value.lower()]]
         elif operator in ("=", "!="):
             where.append(f"CAST({column} AS TEXT) {operator} ?")
             params.append(str(stored_value))

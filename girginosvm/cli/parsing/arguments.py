@@ -153,3 +153,13 @@ def _join_dashed_values(words: Sequence[str], parser: argparse.ArgumentParser) -
         else:
             joined.append(word)
     return joined
+
+
+def rule_warnings(invocation: Invocation) -> list[str]:
+    """Return a warning for each empty text in a ``--rule``: it matches everything, and may be an unset variable."""
+    return [
+        f"rule {number}: {key} is empty, so it matches everything; if you mean that, leave the key out"
+        for number, rule in enumerate(invocation.values.get("rules") or (), 1)
+        for key in ("ports", "source", "destination")
+        if rule.get(key) == ""
+    ]

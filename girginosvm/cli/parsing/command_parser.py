@@ -22,7 +22,12 @@ _ERROR_START: Final = re.compile(r"argument (\S+): ")
 # Fields for which an empty value says "none" or "a new one". It selects no other object and removes no safeguard.
 _MAY_BE_EMPTY: Final = frozenset(
     {"name", "note", "notes", "tags", "external_id", "plan", "anti_affinity", "cpu_model", "passphrase"}
-    | {"address", "address6", "user_data"}
+    | {"address", "address6", "user_data", "dns", "gateway", "gateway6", "cidr6", "range_start", "range_end"}
+    | {"path", "volume_group", "thin_pool", "source", "email", "directory", "eab_kid", "eab_hmac_key"}
+)
+# An empty value lets the cluster choose the place of something new, or keeps the present one.
+_MAY_BE_CHOSEN: Final = frozenset(
+    {("vm create", "node"), ("ha prepare", "target"), ("vm disk add", "pool"), ("vm migrate", "to-pool")}
 )
 
 
@@ -56,12 +61,13 @@ class _Parser(argparse.ArgumentParser):
 def may_be_empty(command: CliCommand, field: CommandField) -> bool:
     """Return whether an option accepts an empty value.
 
-    In a script that is mostly an unset variable, and the server takes it for the default, such as all VMs or any node.
+    In a script that is mostly an unset variable, and the server takes it for the default, such as all VMs.
     So a change accepts it only where it removes a value (`vm set --iso ""`) or is harmless.
     """
     if field["name"] in command["positionals"]:
         return not field.get("required") and not field.get("ref")
-    return command.get("method") == "GET" or bool(field.get("optional")) or field["name"] in _MAY_BE_EMPTY
+    is_harmless = field["name"] in _MAY_BE_EMPTY or (command["name"], field["flag"]) in _MAY_BE_CHOSEN
+    return command.get("method") == "GET" or bool(field.get("optional")) or is_harmless
 
 
 def _global_options() -> list[tuple[tuple[str, ...], dict[str, Any]]]:
@@ -245,7 +251,7 @@ def _add_option(
             settings["metavar"] = _metavar(field)
     if field["type"] == "list":
         settings["action"] = "append"
-    elif field["flag"] == "memory":  # scripts override a default in this way; it selects nothing, and can be undone
+    elif field["name"] == "memory_mb":  # scripts override a default in this way; it selects nothing, and can be undone
         settings["action"] = StoreLast
     elif field["name"] == "filter":
         settings["action"] = JoinWithCommas

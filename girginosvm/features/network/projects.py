@@ -19,7 +19,13 @@ def check_project(tx: Tx, project: str) -> None:
 
     A node that joins brings its projects along as they are.
     """
-    sql = "SELECT 1 FROM vm WHERE project = ?1 UNION ALL SELECT 1 FROM network WHERE project = ?1 LIMIT 1"
-    if _CONTROL_CHARACTER.search(project) and tx.actor.kind != "node" and not tx.one(sql, (project,)):
+    if _CONTROL_CHARACTER.search(project) and tx.actor.kind != "node" and not _exists(tx, project):
         detail = phrase("the name of a project must not contain a line break, a tab or another control character")
         raise Invalid("body-invalid", detail, errors=(field_error("/project", detail),))
+
+
+def _exists(tx: Tx, project: str) -> bool:
+    return bool(
+        tx.one("SELECT 1 FROM vm WHERE project = ?", (project,))
+        or tx.one("SELECT 1 FROM network WHERE project = ?", (project,))
+    )

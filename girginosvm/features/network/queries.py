@@ -73,7 +73,7 @@ def _to_response(reader: Reader, network: _ListedNetwork) -> Network:
         dns=msgspec.json.decode(network.dns),
         ipv6="assigned" if network.cidr6 else "dropped" if network.cidr else "passes",
         mtu=network.mtu,
-        leased=network.leased,
+        leased=network.leased or reader.value("SELECT count(*) FROM lease6 WHERE network = ?", (network.id,)) or 0,
         free=max(0, size - network.taken),
         problem=network.problem,
         addresses=network.addresses.split(),

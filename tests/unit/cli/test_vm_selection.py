@@ -28,10 +28,10 @@ def answer_selection(agent: Any, text: str) -> None:
         *(",", "tags=test,", ",tags=test", "tags=test, ,name~web"),
         *("name~", "name~ ", "name~''", 'name~""', "tags=", "tags!=", "name>", "vcpu>=", "tags=test,name~"),
         *("name~-", "addresses~..."),
-        *("state!=runing", "desired!=running", "desired!=stopped", "firmware!=efi", "agent!=yes", "ours!=False"),
+        *("state!=runing", "desired!=running", "desired!=stopped", "firmware!=efi", "agent!=on", "ours!=fals"),
         *("acceleration!=qemu", "STATE != 'runing'", "state=runing"),
         *("name>web10", "name<>web", "addresses>=10.0.0.9", "state>running"),
-        *("vcpu>0", "vcpu>=1", "memory_mb>=0", "disk_gb>-1", "created_at>2026", "created_at>=20260131"),
+        *("vcpu>0", "vcpu>=1", "memory_mb>16", "disk_gb>-1", "created_at>2026", "created_at>=20260131"),
     ],
 )
 def test_condition_that_is_wider_than_it_looks_is_refused(agent: Any, run_cli: Callable[..., Any], text: str) -> None:
@@ -63,6 +63,7 @@ def test_exception_that_applies_to_nothing_is_refused(agent: Any, run_cli: Calla
             "state!=Stopped",
             "desired!=off",
             "agent!=true",
+            "agent!=Yes",
             "restart_needed!=true",
             "ours=true",
             "name~web-",

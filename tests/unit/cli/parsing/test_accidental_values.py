@@ -1,5 +1,6 @@
 """Options that are given twice, or that are empty because a variable of a script is not set."""
 
+import argparse
 import importlib
 from collections.abc import Callable
 from pathlib import Path
@@ -8,6 +9,8 @@ from typing import Any
 import pytest
 
 from girginosvm.cli.errors import CliError
+from girginosvm.cli.parsing.arguments import rule_warnings
+from girginosvm.cli.parsing.command_parser import build_parser
 from tests.unit.cli.parsing.test_arguments import ALL, parse_line
 
 
@@ -54,6 +57,13 @@ def test_later_memory_size_overrides_with_a_warning(agent: Any, run_cli: Callabl
     assert "--memory is given twice; the last value counts" in result.stderr
 
 
+def test_each_switch_of_each_command_takes_no_value() -> None:
+    for command in ALL:
+        parser = build_parser(command, "girginosvm", argparse.HelpFormatter, only_options=True)
+        for field in (field for field in command["fields"] if field["type"] == "bool"):
+            assert getattr(parser.parse_args([f"--{field['flag']}"]), field["name"]) is True, command["name"]
+
+
 def test_same_value_may_be_repeated() -> None:
     assert parse_line("vm set a --memory 1G --ram 1024 --json -f json").parameters == {"memory_mb": 1024}
 
@@ -79,7 +89,6 @@ def test_all_filters_count() -> None:
         "vm migrate a --target",
         "vm rebuild a --image",
         "vm clone a --name b --snapshot",
-        "vm create a --image b --node",
         "vm create a --image b --ssh-key",
         "net pool add --name a --node",
         "fw preset a web --confirm-within",
@@ -120,6 +129,10 @@ def test_list_of_separators_only_is_empty() -> None:
         "fw set a --group",
         "vm create a --image b --external-id",
         "vm create a --image b --address",
+        "vm create a --image b --node",
+        "vm migrate a --to-pool",
+        "net pool add --name a --bridge b --dns",
+        "storage pool add --name a --volume-group b --thin-pool",
         "vm list --cursor",
         "vm list --filter",
     ],
@@ -156,3 +169,9 @@ def test_service_refuses_an_unclear_root(module: str, words: list[str], capsys: 
     with pytest.raises(SystemExit) as end:  # with --help, nothing starts if the root is accepted
         importlib.import_module(f"girginosvm.daemon.{module}").main([*words, "--help"])
     assert (end.value.code, "--root is" in capsys.readouterr().err) == (2, True)
+
+
+def test_empty_text_in_a_rule_gets_a_warning() -> None:
+    rules = ["--rule", '{"protocol": "icmp"}', "--rule", '{"protocol": "tcp", "ports": "22", "source": ""}']
+    (warning,) = rule_warnings(parse_line(["fw", "set", "a", *rules]))
+    assert warning.startswith("rule 2: source is empty")

@@ -21,7 +21,6 @@ SELECT network, 4, address, ?3, ?4 FROM lease WHERE vm = ?1 AND ?2 IN ('', mac) 
   AND other.mac <> lease.mac)
 UNION ALL SELECT network, 6, number, ?3, ?4 FROM lease6 WHERE vm = ?1 AND ?2 IN ('', mac) AND number IS NOT NULL
 ORDER BY 1, 2, 3"""
-_IN_RANGE: Final = "FROM released_address WHERE network = ? AND version = ? AND number BETWEEN ? AND ?"
 
 
 @since(level=3)
@@ -32,7 +31,11 @@ def record(tx: Tx, vm: str, mac: str) -> None:
 
 def count_with(tx: Tx, leases: LeaseCount, network: str, version: int, first: int, last: int) -> LeaseCount:
     """Add the released addresses of a range to its leases."""
-    row = tx.one(f"SELECT count(*) AS count, max(number) AS top {_IN_RANGE}", (network, version, first, last))
+    row = tx.one(
+        "SELECT count(*) AS count, max(number) AS top FROM released_address "
+        "WHERE network = ? AND version = ? AND number BETWEEN ? AND ?",
+        (network, version, first, last),
+    )
     if not row or not row["count"]:
         return leases
     return LeaseCount(leases.count + row["count"], max(leases.top or 0, row["top"]))
@@ -40,8 +43,14 @@ def count_with(tx: Tx, leases: LeaseCount, network: str, version: int, first: in
 
 def oldest(tx: Tx, network: str, version: int, ranges: Iterable[tuple[int, int]]) -> int | None:
     """Return the address in these ranges that was released first, or None."""
-    sql = f"SELECT released_index, number {_IN_RANGE} ORDER BY released_index, number LIMIT 1"
-    rows = (tx.one(sql, (network, version, first, last)) for first, last in ranges)
+    rows = (
+        tx.one(
+            "SELECT released_index, number FROM released_address WHERE network = ? AND version = ? "
+            "AND number BETWEEN ? AND ? ORDER BY released_index, network, version, number LIMIT 1",
+            (network, version, first, last),
+        )
+        for first, last in ranges
+    )
     found: list[tuple[int, int]] = [(row["released_index"], row["number"]) for row in rows if row]
     return min(found)[1] if found else None
 

@@ -37,7 +37,7 @@ def test_history_names_the_vm_of_each_time(engine, network, address):
     engine.run(DestroyVm(vm=vm, force=True, purge=True))
     engine.run(ReportVm(vm=vm, node=NODE, state="gone", observed_generation=2))
     times.append(engine.now_ms)
-    create_vm(engine, "new", network=network)
+    create_vm(engine, "new", network=network, address="203.0.113.8", address6="2001:db8:0:1::/64")
     pages = [ListLeaseHistory(address=address, at=rfc3339(ms)).fetch(engine.reader) for ms in (*times, engine.now_ms)]
     assert [[item.vm for item in page.items] for page in pages] == [["old"], [], ["new"]]
 

@@ -18,6 +18,9 @@ function presentAndLater(present, later) {
   );
 }
 
-/** `unit` follows each number. */
-export const vcpuCell = (vm, unit = "") => presentAndLater(number(presentVcpu(vm)) + unit, number(vm.vcpu) + unit);
+/** `unit` follows the last number. */
+export function vcpuCell(vm, unit = "") {
+  const [present, later] = [number(presentVcpu(vm)), number(vm.vcpu)];
+  return present === later ? present + unit : presentAndLater(present, later + unit);
+}
 export const memoryCell = (vm) => presentAndLater(mebibytes(presentMemory(vm)), mebibytes(vm.memory_mb));

@@ -48,8 +48,9 @@ const vmColumns = () => [
 
 function nameCell(vm) {
   const tag = vm.ours === false ? statusText("foreign") : vm.restart_needed && t("view.restart");
+  const style = vm.restart_needed ? "tag restart" : "tag";
   return tag
-    ? h("span", { class: "name-and-tags" }, h("span", { class: "clip" }, vm.name), h("span", { class: "tag" }, tag))
+    ? h("span", { class: "name-and-tags" }, h("span", { class: "clip" }, vm.name), h("span", { class: style }, tag))
     : vm.name;
 }
 

@@ -147,7 +147,9 @@ def migrate(cluster: LabCluster, vm: str, target: str, *options: str) -> None:
         try:
             cluster.nodes["h3"]("vm", "migrate", vm, "--target", target, "--detect-zeroes", *options)
         except CommandError as error:
-            if not any(code in str(error) for code in ("node-unheard", "vm-off", "pool-unknown")):
+            if not any(
+                code in str(error) for code in ("node-unheard", "vm-off", "pool-unknown", "reported its processor")
+            ):
                 raise
             return False  # the first reports after a join, and those of a new pool, take some seconds
         return True

@@ -21,6 +21,7 @@ export default {
   "placed.cpu-model": "{model} işlemci modelini desteklemiyor",
   "placed.machine-type": "{type} makine türünü desteklemiyor",
   "placed.cpu-acceleration": "sanal makineleri {has} ile çalıştırıyor, ancak konuk {needs} ile başlatılmış",
+  "placed.cpu-unknown": "işlemcisini henüz bildirmedi; birazdan yeniden deneyin",
   "placed.cpu-vendor": "{has} işlemci kullanıyor, ancak konuk {needs} işlemcide başlatılmış",
   "placed.cpu-features": "konuğun başlatıldığı işlemcinin şu özelliklerine sahip değil: {features}",
   "placed.more-cpu-incompatible": "işlemcisi veya QEMU sürümü uygun olmayan başka düğümler: {count}",

@@ -44,6 +44,7 @@ MESSAGES: Final = {
     "cpu-model": "does not offer the CPU model {model}",
     "machine-type": "does not offer the machine type {type}",
     "cpu-acceleration": "runs VMs with {has}, but the guest was started with {needs}",
+    "cpu-unknown": "has not reported its processor yet; try again in a moment",
     "cpu-vendor": "has a processor of {has}, but the guest was started on one of {needs}",
     "cpu-features": "lacks CPU features that the guest was started with: {features}",
     "more-cpu-incompatible": "other nodes with an unsuitable processor or QEMU: {count}",

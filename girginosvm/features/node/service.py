@@ -363,6 +363,8 @@ def _placement_error(result: PlacementResult) -> Problem:
             return HostError("pool-faulty", detail)
         case "memory-short" | "numa-node-full" | "pool-full":
             return ResourceExhausted(code, detail)
+        case "cpu-incompatible" if any(candidate.message_code == "cpu-unknown" for candidate in candidates):
+            return Unavailable("cpu-incompatible", detail, retry_after_s=2)
         case "cpu-incompatible":
             hint = phrase(
                 "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot"

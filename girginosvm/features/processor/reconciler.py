@@ -12,7 +12,7 @@ from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
 # While the cluster cannot take the report, the database is read this often.
-_WAIT_S: Final = 1.0
+_WAIT_S: Final = 0.5
 
 
 class ProcessorReconciler:

@@ -1,6 +1,7 @@
 """What other features use of processors: the settings of a VM, and the nodes that suit it.
 
-The tables exist from feature level 3 on. Before that, and for a node that has reported nothing, all checks pass.
+The tables exist from feature level 3 on. Before that, all checks pass. A node that has reported nothing, as just after
+its join, may start any VM, but gets no running guest.
 """
 
 from __future__ import annotations
@@ -138,6 +139,8 @@ def unsuitable_nodes(
         node: (guest and lacks_to_continue(host, guest)) or lacks_to_start(host, settings)
         for node, host in host_processors(db).items()
     }
+    for node in db.column("SELECT id FROM node ORDER BY id") if guest else ():
+        reasons.setdefault(node, PlacementMessage("cpu-unknown"))
     return {node: ("cpu-incompatible", reason) for node, reason in reasons.items() if reason}
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.host.processor_types import GuestProcessor, HostProcessor
 from girginosvm.features.batch.commands import MigrateVms
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
@@ -17,6 +17,7 @@ from girginosvm.features.migration.evacuation import next_moves
 from girginosvm.features.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.node.commands import BeginMaintenance, ReportRelease
+from girginosvm.features.node.processors import host_processor
 from girginosvm.features.replica.reports import ReportReplica
 from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.queries import ShowVm
@@ -122,9 +123,13 @@ def test_guest_of_an_earlier_release_needs_the_features_of_its_node(mixed: Engin
         move(mixed, vm)
 
 
-def test_node_that_has_reported_no_processor_is_not_avoided(mixed: Engine) -> None:
+def test_node_gets_a_running_guest_only_when_it_has_reported_its_processor(mixed: Engine) -> None:
     add_third(mixed, None)
-    assert move(mixed, running_vm(mixed, "web", "n1")) == "n3"
+    vm = running_vm(mixed, "web", "n1")
+    with pytest.raises(Unavailable, match="n3 has not reported its processor yet"):
+        move(mixed, vm)
+    report_processors(mixed, n3=host_processor(mixed.reader, mixed.rows("SELECT node FROM vm")[0]["node"]))
+    assert move(mixed, vm) == "n3"
 
 
 def test_vms_are_created_and_migrated_at_feature_level_2() -> None:

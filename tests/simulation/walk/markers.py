@@ -20,7 +20,8 @@ _COPIES = ("CreateSnapshot", "CloneVm")
 
 class Markers:
     """The state of a VM is the set of possible markers for each disk number. A set has several only where the user
-    cannot know the order either: for a snapshot that a schedule or a repair has made."""
+    cannot know the order either: for a snapshot that a schedule or a repair has made, and for a revert that
+    a deletion has interrupted."""
 
     def __init__(self):
         self._numbers = itertools.count(1)
@@ -72,6 +73,9 @@ class Markers:
                 continue  # a later request has taken the deletion back, so the disks must be as they were
             elif _CHANGES[command] in request.events:
                 released += self._change(command, fields, vm)
+            elif command == "RevertSnapshot" and vm.id not in existing:  # the deletion may have come before or after it
+                state, reverted = self._states[vm.id], self._snapshot(vm, fields["snapshot"])
+                self._set(vm.id, {number: state[number] | reverted.get(number, set()) for number in state})
         purged = {vm.id for _, fields, vm, _, _ in self._requests if fields.get("purge")}
         self._requests.clear()
         retained = [(vm, number, markers) for vm, number, markers in released if vm.id not in purged]

@@ -85,10 +85,13 @@ class FakeMigrations:
                 copies[spec.vm] = True
             try:
                 await self._state.apply_faults("migrations.copy_disks")
-                self._require_disks_to_copy(spec)
-                self._domains.switch_disks(spec)
+                self._switch_disks(spec, self._require_disks_to_copy(spec))
             finally:
                 self._end_copy(spec.vm)
+
+    def _switch_disks(self, spec: DiskCopySpec, used: set[str]) -> None:
+        """Let the VM use the new disks in place of those in ``used``. Tests may copy their contents first."""
+        self._domains.switch_disks(spec)
 
     def _require_disks_to_copy(self, spec: DiskCopySpec) -> set[str]:
         """Return the paths that the VM uses. Raises HostError unless they have the old or the new one of each disk."""

@@ -141,15 +141,14 @@ class Migrations(FakeMigrations):
         for old, new in spec.disks.items():
             self._find_host(spec.target_root).write(new, self._host.read(old))
 
-    async def _copy_disks(self, spec):
-        used = {disk.path for disk in self._domains.used_disks(spec.vm, generation=spec.generation)}
-        await super()._copy_disks(spec)
+    def _switch_disks(self, spec, used):
         for old, new in spec.disks.items():
             if old in used:
                 try:
                     self._host.write(new.path, self._host.read(old))
                 except OSError as error:  # no copy of the new, replicated disk works
                     raise HostError("disk-copy-failed", str(error)) from error
+        super()._switch_disks(spec, used)
 
 
 class Images:

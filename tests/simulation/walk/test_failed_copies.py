@@ -25,6 +25,18 @@ def test_command_loses_no_write_whether_or_not_a_failed_copy_is_reported_yet(com
     run_sequence(sequence)
 
 
+def test_vm_keeps_its_old_disk_if_both_new_copies_fail_during_ha_prepare():
+    async def sequence(run):
+        await run.do("PrepareVm", vm="web")
+        for node, seconds in (("h2", 0.3), ("h1", 1)):
+            await run.do("wait", seconds=seconds)
+            await run.do("break_disks", node=node)
+        await run.do("wait", seconds=3)
+        assert run.find_vm("web").disks[0].path.endswith(".qcow2")
+
+    run_sequence(sequence)
+
+
 def test_stopped_vm_whose_own_copy_has_failed_moves_to_the_other_one():
     async def sequence(run):
         await step(run, "PrepareVm", vm="web")

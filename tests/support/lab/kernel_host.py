@@ -66,7 +66,7 @@ class KernelHost(Startable):
         """Turn the host on, and do not wait until it is ready."""
         self._create_disks()
         kernel = kernel_directory()
-        for name in ("files.sock", "agent.sock"):
+        for name in ("files.sock", "files.sock.pid", "agent.sock"):  # the last virtiofsd may still hold its lock
             (self.state / name).unlink(missing_ok=True)
         (self.state / "files").mkdir(exist_ok=True)
         share = ("unshare", "--mount", "sh", "-euc", SHARE_ROOT, "sh")

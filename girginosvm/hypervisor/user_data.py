@@ -139,6 +139,16 @@ def check(text: str, *, has_separate_keys: bool = False) -> None:
         raise ignored_error("the MIME message has no part that cloud-init supports")
 
 
+def is_over_limit(text: str) -> bool:
+    """Return whether stored user-data expands to more than new user-data may."""
+    budget = Budget()
+    with contextlib.suppress(Invalid, RecursionError):
+        for subtype, content in _parts(text, budget):
+            if subtype == "cloud-config" and "*" in content:  # only aliases add to its size
+                load_yaml(content, dict, "", budget)
+    return budget.left_bytes < 0
+
+
 def _check_mime_message(text: str) -> None:
     """The VM's node has to read the message, and to write it into the seed."""
     try:

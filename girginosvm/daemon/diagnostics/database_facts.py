@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
 import msgspec
@@ -25,6 +26,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import load_policy
 from girginosvm.features.storage import service as storage
+from girginosvm.features.vm.user_data import names_over_limit
 from girginosvm.hypervisor import host_stats
 from girginosvm.state.reader import Reader
 
@@ -42,6 +44,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     failed_networks: tuple[facts.Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()
     oversized_firewalls: tuple[tuple[str, int], ...] = ()
+    oversized_user_data: tuple[str, ...] = ()
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()
     unknown_images: tuple[str, ...] = ()
@@ -102,7 +105,18 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
         tables: DatabaseFacts = await context.read(fetch)
     except Problem:  # the database check reports the reason
         return DatabaseFacts()
-    return tables
+    return msgspec.structs.replace(tables, oversized_user_data=await _oversized_user_data(context))
+
+
+async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:
+    """Return the VMs on this node whose user-data is over the limit. It is parsed outside the read of the database."""
+    sql = "SELECT name, user_data FROM vm WHERE node = ? AND user_data <> '' ORDER BY name, id"
+    try:
+        rows = await context.read(lambda reader: reader.all(sql, (context.node,)))
+        stored = [(row["name"], row["user_data"]) for row in rows]
+        return await asyncio.to_thread(names_over_limit, stored, context.decrypt) if stored else ()
+    except Problem:  # other checks report a database or a key that cannot be read
+        return ()
 
 
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:

@@ -156,6 +156,7 @@ class Doctor:
             networks_without_dns=tables.networks_without_dns,
             oversized_firewalls=tables.oversized_firewalls,
             kernel_tables=kernel_table_facts(self._config),
+            oversized_user_data=tables.oversized_user_data,
             image_count=tables.image_count,
             missing_images=tables.missing_images,
             unknown_images=tables.unknown_images,

@@ -16,6 +16,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     cluster.check_lag,
     node.check_journal,
     node.check_database,
+    node.check_user_data,
     node.check_disk,
     node.check_certificates,
     cluster.check_center_certificate,

@@ -203,6 +203,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries
     kernel_tables: tuple[KernelTable, ...] = ()
+    oversized_user_data: tuple[str, ...] = ()  # names of VMs on this node
     image_count: int | None = None
     missing_images: tuple[str, ...] = ()  # without their file on this node
     unknown_images: tuple[str, ...] = ()  # files that belong to no image of the cluster

@@ -70,6 +70,14 @@ def check_database(facts: Facts) -> list[Check]:
     return [result]
 
 
+def check_user_data(facts: Facts) -> list[Check]:
+    """No VM has user-data from an earlier release that would be refused today."""
+    if not facts.oversized_user_data:
+        return []
+    names = {"names": ", ".join(facts.oversized_user_data), "name": facts.oversized_user_data[0]}
+    return [check_result("database", "warn", "database.large-user-data", "database.large-user-data", **names)]
+
+
 def check_disk(facts: Facts) -> list[Check]:
     """Each file system that the node writes to has free space."""
     return [_check_file_system(file_system) for file_system in facts.file_systems]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+
 
 def normalize_user_data(encoded: str, *, has_keys: bool) -> str:
     """Check user-data, and return the text that cloud-init gets.
@@ -16,3 +18,10 @@ def normalize_user_data(encoded: str, *, has_keys: bool) -> str:
     if has_keys:
         user_data.check_login(text)
     return text
+
+
+def names_over_limit(stored: Iterable[tuple[str, str]], decrypt: Callable[[str], str]) -> tuple[str, ...]:
+    """Return the VMs whose user-data is over today's limit. ``stored`` has names with their encrypted user-data."""
+    from girginosvm.hypervisor import user_data  # slow to import, and most VMs have none
+
+    return tuple(name for name, encrypted in stored if user_data.is_over_limit(decrypt(encrypted)))

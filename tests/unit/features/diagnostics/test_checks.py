@@ -248,6 +248,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
         "fail",
         "network lab is not set up on this node: eth7 exists",
     ),
+    ({"oversized_user_data": ("db", "web")}, "database", "warn", "it stays in use: db, web"),
     ({"networks_without_dns": ("six",)}, "network", "warn", "network six has only IPv6"),
     ({"oversized_firewalls": (("db", 21_000), ("web", 36_009))}, "network", "warn", "db, web; the largest has 36,009"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),

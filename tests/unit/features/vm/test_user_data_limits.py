@@ -9,8 +9,11 @@ import pytest
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.host.host_types import SeedSpec
+from girginosvm.daemon.diagnostics.database_facts import read_tables
 from girginosvm.features.vm.user_data import normalize_user_data
 from girginosvm.hypervisor.cloud_init_iso import seed_files
+from tests.support.feature_reconciler import ReconcilerHarness
+from tests.support.node_records import create_vm
 
 
 def with_aliases(levels):
@@ -39,6 +42,16 @@ def test_aliases_that_expand_beyond_the_limit_are_refused():
 def test_compressed_parts_that_exceed_the_limit_together_are_refused():
     with pytest.raises(Invalid):
         normalize_user_data(with_compressed_parts(4), has_keys=True)
+
+
+async def test_doctor_names_stored_user_data_that_is_over_the_limit(engine, tmp_path):
+    engine.furnish()
+    texts = {"aliases": with_aliases(6), "packed": with_compressed_parts(4), "small": with_aliases(2), "none": ""}
+    for name, text in texts.items():
+        create_vm(engine, name, user_data=text)
+    context = ReconcilerHarness(engine, tmp_path).context
+    context.decrypt = str
+    assert (await read_tables(context)).oversized_user_data == ("aliases", "packed")
 
 
 def test_deeply_nested_mime_message_is_refused():

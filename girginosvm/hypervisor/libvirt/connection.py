@@ -179,11 +179,18 @@ class LibvirtConnection:
 
         def run() -> AnswerT:
             _ensure_event_loop()
-            connection = libvirt.open(self.uri)
+            connection = None
             try:
+                connection = libvirt.open(self.uri)
                 return work(connection)
+            except libvirt.libvirtError as error:
+                if connection is None or not _is_alive(connection):
+                    raise HostError("libvirt-unreachable", f"{action}: {error.get_error_message()}") from error
+                raise
             finally:
-                connection.close()
+                if connection is not None:
+                    with contextlib.suppress(libvirt.libvirtError):  # libvirt has ended
+                        connection.close()
 
         pool = ThreadPoolExecutor(1, thread_name_prefix="libvirt-separate")
         self._loop = asyncio.get_running_loop()

@@ -77,8 +77,9 @@ def seed_files(spec: SeedSpec) -> dict[str, bytes]:
         # One setting on each line, since small guests have no YAML parser.
         "meta-data": "".join(f"{name}: {_scalar(value)}\n" for name, value in meta.items()).encode(),
         "user-data": _user_data(spec).encode(),
-        "vendor-data": boot_hooks.vendor_hook(spec).encode(),
     }
+    if not spec.has_no_hooks:
+        files["vendor-data"] = boot_hooks.vendor_hook(spec).encode()
     if spec.network_config:
         files["network-config"] = spec.network_config.encode()
     return files
@@ -91,6 +92,9 @@ def _scalar(text: str) -> str:
 
 
 def _user_data(spec: SeedSpec) -> str:
+    if spec.has_no_hooks:  # its disk lacks the markers that the hooks read, so they would take it for a new one
+        modules: dict[str, object] = {"cloud_config_modules": [], "cloud_final_modules": []}
+        return _cloud_config({"cloud_init_modules": ["growpart", "resizefs"], **modules})
     config: dict[str, object] = {"hostname": spec.hostname, "preserve_hostname": False}
     if spec.ssh_keys:
         config["ssh_authorized_keys"] = list(spec.ssh_keys)

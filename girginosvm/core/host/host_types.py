@@ -260,6 +260,7 @@ class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
     instance: int = 0  # cloud-init runs again when this changes
     network_only: bool = False  # then it does not repeat what it has done on the disk before, except for the network
     routes: tuple[GuestRoute, ...] = ()  # added at boot, if cloud-init has lost them from ``network_config``
+    has_no_hooks: bool = False  # the network was reset as release 0.2.0 does it, by turning cloud-init's modules off
     is_clone: bool = False  # the user-data was written for another VM, so a host name in it is replaced
 
 

@@ -38,7 +38,8 @@ class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
         if self.snapshot is not None:
             self.snapshot.complete(tx, vm, result)
         options = get_options(tx, vm.id)
-        store_options(tx, vm.id, msgspec.structs.replace(options, instance=options.instance + 1, network_only=True))
+        changes = {"instance": options.instance + 1, "network_only": True, "has_reset_hook": True}
+        store_options(tx, vm.id, msgspec.structs.replace(options, **changes))
         rows.request_reboot(tx, vm.id)
         tx.event("vm.network-reset", "vm", vm.id, event_text("vm.network-reset", name=vm.name))
         return True
@@ -57,7 +58,8 @@ class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
 )
 class ResetNetwork(Command, frozen=True, kw_only=True):
     """A running guest shuts down and boots again. cloud-init then writes addresses, gateway and DNS servers of all
-    interfaces. It does not touch users, passwords and SSH host keys, and does not run the user-data again."""
+    interfaces. It does not touch users, passwords and SSH host keys, and does not run the user-data again, unless the
+    guest cannot run programs in /var/lib/cloud (noexec)."""
 
     vm: VmRef
     snapshot: Annotated[bool, field("Create a snapshot first.")] = False

@@ -15,7 +15,8 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ``iso`` is the ID of the image in the VM's drive. ``instance`` counts how often cloud-init was told to run again;
     ``network_only`` says that the last time was for the network only. ``plan`` names the plan that gave the VM its
-    size. ``is_clone`` says that its user-data was written for another VM; only feature level 3 and later store it.
+    size. ``is_clone`` says that its user-data was written for another VM. ``has_reset_hook`` says that the
+    last reset of the network keeps the user-data. Only feature level 3 and later store these two.
     """
 
     limits: Limits = Limits()
@@ -27,6 +28,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     secure_boot: bool = False
     tpm: bool = False
     is_clone: bool = False
+    has_reset_hook: bool = False
 
 
 def decode_options(text: str | None) -> VmOptions:
@@ -41,11 +43,15 @@ def get_options(db: Reader | Tx, vm: str) -> VmOptions:
 
 def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
     """Replace the options of a VM."""
-    options = msgspec.structs.replace(options, is_clone=_is_clone(tx, options))
+    options = _as_stored(tx, options)
     tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))
 
 
-@since(level=3, before=lambda *_: False)
-def _is_clone(tx: Tx, options: VmOptions) -> bool:
-    """Below level 3 this is not stored, also not for a VM that comes from a cluster with a higher level."""
-    return options.is_clone
+def _without_level_3(tx: Tx, options: VmOptions) -> VmOptions:
+    """Leave out what feature level 2 does not store, also for a VM that comes from a cluster with a higher level."""
+    return msgspec.structs.replace(options, is_clone=False, has_reset_hook=False)
+
+
+@since(level=3, before=_without_level_3)
+def _as_stored(tx: Tx, options: VmOptions) -> VmOptions:
+    return options

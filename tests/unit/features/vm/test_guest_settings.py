@@ -1,10 +1,14 @@
 """What the seeds of clones contain, and what `doctor` says about name servers: the real reconciler on a fake host."""
 
+import yaml
+
 from girginosvm.daemon.diagnostics.database_facts import read_tables
 from girginosvm.features.guest.cloud_init import SetUserData
+from girginosvm.features.guest.network_reset import ResetNetwork
 from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.snapshot.clone import CloneVm
+from girginosvm.features.vm import options
 from girginosvm.hypervisor.cloud_init_iso import read_iso
 from tests.support.node_records import create_vm
 from tests.unit.features.vm.on_host.test_reconciler import finished_state, harness
@@ -31,6 +35,25 @@ async def test_clone_has_its_own_host_name_until_it_gets_its_own_user_data(harne
     harness.run(SetUserData(vm=clone, user_data=user_data))
     assert await do(harness, RebuildVm(vm=clone, confirm=True)) == "done"
     assert last_host_name(clone) == "from the user-data"
+
+
+async def test_vm_whose_network_was_reset_by_0_2_0_keeps_that_seed_until_its_next_reset(harness, monkeypatch):
+    created = create_vm(harness.engine, "web", user_data="#cloud-config\nruncmd: [date]\n", start=False)
+    vm, path = created["vm"], harness.context.seed_path(created["vm"])
+    harness.trigger()
+    await harness.wait_for(lambda: finished_state(harness, created), "the VM")
+    with monkeypatch.context() as patch:  # as at feature level 2
+        patch.setattr(options, "_as_stored", options._without_level_3)
+        assert await do(harness, ResetNetwork(vm=vm)) == "done"
+    files = read_iso(path)
+    assert "vendor-data" not in files
+    assert yaml.safe_load(files["user-data"]) == {
+        "cloud_init_modules": ["growpart", "resizefs"],
+        "cloud_config_modules": [],
+        "cloud_final_modules": [],
+    }
+    assert await do(harness, ResetNetwork(vm=vm)) == "done"
+    assert "runcmd: [date]" in parts(read_iso(path))[1]
 
 
 async def test_doctor_names_a_network_with_ipv6_only_whose_guests_get_no_name_server(harness, monkeypatch):

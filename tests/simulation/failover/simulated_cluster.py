@@ -22,12 +22,14 @@ from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.membership.votes import ReportVoters
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.simulation.failover.simulated_drivers import MemoryLink, NoEffect
 from tests.simulation.failover.simulated_node import SimulatedNode
 from tests.simulation.failover.virtual_loop import VirtualLoop
 from tests.support.feature_engine import Engine
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
 from tests.support.node_records import add_pool, create_vm
+from tests.support.processor_records import report_processors
 
 TICK_S = 0.25
 
@@ -59,6 +61,7 @@ class SimulatedCluster:
         for member, name in ((FIRST, "first"), (SECOND, "second"), (THIRD, "third")):
             add_member(self.engine, member, name)
             add_pool(self.engine, member)
+            report_processors(self.engine, **{member: PROCESSOR})
         self.engine.run(ReportVoters(voters=(FIRST, SECOND, THIRD)))
         self.first = SimulatedNode(self, FIRST, directory / "first")
         self.second = SimulatedNode(self, SECOND, directory / "second")

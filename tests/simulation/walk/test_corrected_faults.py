@@ -2,6 +2,7 @@
 
 import pytest
 
+from girginosvm.core.errors import HostError
 from tests.simulation.walk.sequences import run_sequence, step
 
 
@@ -54,9 +55,13 @@ def test_memory_that_a_guest_still_has_stays_booked_on_its_way_through_the_clust
     run_sequence(sequence)
 
 
-def test_deletion_that_succeeds_at_the_second_attempt_names_its_user():
+def test_deletion_that_succeeds_at_the_second_attempt_names_its_user(monkeypatch):
+    async def fail_once(path):
+        monkeypatch.undo()
+        raise HostError("program-failed", f"{path} is busy")
+
     async def sequence(run):
-        await run.do("fail_driver", node="h1", call=2)
+        monkeypatch.setattr(run.cluster.node("h1").host.volumes, "remove", fail_once)
         await run.do("DestroyVm", vm="web", force=True, purge=True)
         await step(run, "wait", seconds=3)
         (operation,) = run.cluster.list("ListOperations", filter="kind=vm.destroy")

@@ -11,8 +11,10 @@ from girginosvm.features.schedule.commands import AddSchedule
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.storage.commands import AddPool
+from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.feature_engine import NODE
 from tests.support.node_records import add_node, add_pool, find_pool
+from tests.support.processor_records import report_processors
 from tests.unit.features.vm.on_host.test_reconciler import harness, running
 from tests.unit.features.vm.test_tasks import do, show
 
@@ -35,6 +37,7 @@ def pools_of(harness, vm):
 async def test_migration_keeps_each_disk_in_its_pool(harness, vm):
     engine = harness.engine
     add_node(engine, "n2")
+    report_processors(engine, n2=PROCESSOR)
     for pool in ("default", "big"):
         add_pool(engine, "n2", pool=pool)
     engine.run(MigrateVm(vm=vm, target="n2"))
@@ -53,6 +56,7 @@ def booked_gb(harness, node):
 
 def add_target(harness, **big):
     add_node(harness.engine, "n2")
+    report_processors(harness.engine, n2=PROCESSOR)
     add_pool(harness.engine, "n2", free_gb=big.pop("default_gb", 40), filesystem="root")
     add_pool(harness.engine, "n2", pool="big", **big)
 

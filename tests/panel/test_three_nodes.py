@@ -169,7 +169,7 @@ def _check_isolated_node_disables_actions(panel: Page) -> None:
     panel.keyboard.press("Escape")
 
 
-def test_evacuation_of_other_node_is_followed_until_host_can_be_switched_off(
+def test_evacuation_of_other_node_is_followed_until_only_its_vote_is_needed(
     start_node: StartNode, open_panel: Any
 ) -> None:
     (first, second), port = start_cluster(start_node, "n1", "n2")
@@ -189,7 +189,8 @@ def test_evacuation_of_other_node_is_followed_until_host_can_be_switched_off(
     expect(line).to_contain_text("Its migration was cancelled. It is tried again at")
     line.get_by_role("button", name="Shut down…").click()
     panel.get_by_role("alertdialog").get_by_role("button", name="Shut down web").click()
-    expect(panel.locator(".verdict")).to_contain_text("No VM is running on n2. You can switch the host off.")
+    expect(panel.locator(".verdict")).to_contain_text("Do not switch n2 off: the cluster would lose its quorum.")
+    expect(panel.locator(".verdict")).to_contain_text("No VM is running on n2")
 
 
 def test_node_is_drained_and_leaves_in_its_own_panel(start_node: StartNode, open_panel: Any) -> None:

@@ -186,8 +186,7 @@ def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: 
     This copy may have failed just before the host went off, so that no report says so and only the other one has the
     last writes.
     """
-    is_chosen = desired.is_forced or desired.discarded_node not in ("", desired.spec.node)
-    if not desired.has_vm or desired.is_new or desired.other_is_behind or is_chosen:
+    if not desired.has_vm or desired.is_new or desired.other_is_behind or desired.is_forced:
         return False
     return observed.known_disk == "consistent" and not observed.is_connected and now_ms < state.boot_wait_ends_ms
 

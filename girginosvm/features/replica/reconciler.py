@@ -196,7 +196,8 @@ def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: i
     return LocalState(
         applied_attempt=desired.attempt if desired.attach_requested is None else -1,
         failure=reported_failure(report.problem_code) if report else None,
-        boot_wait_ends_ms=now_ms + plans.BOOT_WAIT_S * 1000,
+        # A VM that comes later was given to this node by a takeover or a migration, which has chosen this copy.
+        boot_wait_ends_ms=now_ms + plans.BOOT_WAIT_S * 1000 if desired.has_vm else 0,
     )
 
 

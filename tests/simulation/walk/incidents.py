@@ -97,6 +97,10 @@ async def attach_failed_copies(run):
     """Do what an administrator does after the repair of a disk."""
     if any(each.problem_code == "replica-detached" for each in run.cluster.list("ListReplicas")):
         await run.do("RecoverReplicas")
+    copies = run.cluster.list("ListReplicas")
+    for copy in copies:  # its problem names this command, and no other copy can return
+        if "--force" in copy.problem and [each.vm_id for each in copies].count(copy.vm_id) == 1:
+            await run.do("RecoverReplicas", vm=copy.vm, force=True)
 
 
 async def unmount_pool(run, node, pool, seconds):

@@ -123,6 +123,20 @@ def test_wait_for_the_other_copy_is_no_failed_start():
     run_sequence(sequence)
 
 
+def test_vm_waits_for_the_other_copy_also_after_a_migration_that_has_ended():
+    """Its end lets the target's copy be overwritten in a conflict, so a start from the old copy would lose writes."""
+
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        await run.do("MigrateVm", vm="web")
+        await run.do("wait", seconds=0.3)
+        await run.do("break_disks", node="h1")
+        await run.do("cut_all_power", first="h1", seconds=45)
+        assert run.cluster.node("h1").host.running_vms() == []
+
+    run_sequence(sequence)
+
+
 def test_vm_does_not_wait_for_a_copy_that_was_away_before_the_boot():
     async def sequence(run):
         await step(run, "PrepareVm", vm="web")

@@ -39,6 +39,8 @@ FEATURES: Final = (
     "diagnostics",
     "selftest",
     "uefi",
+    "failback",
+    "ha_settings",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -73,6 +73,7 @@ CREATE TABLE event_anchor (
   one INTEGER PRIMARY KEY CHECK (one = 1), log_index INTEGER NOT NULL, n INTEGER NOT NULL, chain BLOB NOT NULL,
   events INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE failback_vm (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE firewall (
   vm TEXT PRIMARY KEY, revision INTEGER NOT NULL, policy TEXT NOT NULL, previous TEXT NOT NULL,
   expires_at_ms INTEGER NOT NULL
@@ -80,6 +81,7 @@ CREATE TABLE firewall (
 CREATE TABLE firewall_found (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, revision INTEGER NOT NULL, problem TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE former_node (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE ha_decision (
   number INTEGER PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, node TEXT NOT NULL,
   standby TEXT NOT NULL, action TEXT NOT NULL, reason TEXT NOT NULL, facts TEXT NOT NULL,
@@ -255,6 +257,9 @@ CREATE TABLE released_address (
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX released_address_time ON released_address (at_ms);
+CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM former_node WHERE vm = old.vm AND node = old.node;
+END;
 CREATE TRIGGER pinning_replica_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
     UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);
@@ -296,6 +301,9 @@ CREATE TABLE replica_found (
   synced_percent INTEGER NOT NULL, changed_bytes INTEGER NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL,
   at_ms INTEGER NOT NULL, peer_disk TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER failback_vm_deleted AFTER DELETE ON replica_set BEGIN
+  DELETE FROM failback_vm WHERE vm = old.vm;
+END;
 CREATE TRIGGER ha_vm_deleted AFTER DELETE ON replica_set BEGIN
   DELETE FROM ha_vm WHERE vm = old.vm;
 END;
@@ -379,6 +387,9 @@ CREATE TRIGGER firewall_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM firewall WHERE vm = old.id;
   DELETE FROM firewall_found WHERE vm = old.id;
   DELETE FROM security_group_use WHERE vm = old.id;
+END;
+CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
+  DELETE FROM former_node WHERE vm = new.id AND node = new.node;
 END;
 CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
   DELETE FROM vm_migration WHERE vm = old.id;

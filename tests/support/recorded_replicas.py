@@ -15,8 +15,8 @@ from girginosvm.features.ha.policy_commands import (
     PauseFailover,
     ReportHaSettings,
     ResumeFailover,
-    SetPriority,
 )
+from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.node.commands import ReportReachability
@@ -102,7 +102,7 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
     """The VM fails over to the other node and back, and is then on hold."""
     log.expect_refusal("ha-few-nodes", ArmHa())
     log.run(ReportHaSettings(node=NODE, policy=Policy(armed=True, flap_threshold=2)))
-    log.run(SetPriority(vm=vm, priority=5), actor=ADA)
+    log.run(ChangeHaSettings(vm=vm, priority=5), actor=ADA)
     for node, standby in ((NODE, OTHER), (OTHER, NODE)):
         log.run(ReportUnprotected(vm=vm, node=node, connected=False), node=node)
         (row,) = log.engine.rows("SELECT epoch FROM replica_set")

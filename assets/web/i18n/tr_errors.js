@@ -401,6 +401,7 @@ export default {
   // features/hardware
   "nothing to change": "değiştirilecek bir şey yok",
   "girginosvm vm set --help lists the settings": "girginosvm vm set --help ayarları listeler",
+  "girginosvm ha set --help lists the settings": "girginosvm ha set --help ayarları listeler",
   "VM {name} has the size of its plan {plan}": "{name} sanal makinesinin boyutunu {plan} planı belirliyor",
   "choose another plan with --plan NAME, or add --plan \"\"": "--plan AD ile başka bir plan seçin ya da --plan \"\" ekleyin",
   "dedicated cores": "ayrılmış çekirdekler",

@@ -520,6 +520,8 @@ export default {
   "says.event.cluster.ha-disarmed": "otomatik yük devretme kapatıldı",
   "says.event.vm.ha-paused": "{name} sanal makinesinin koruması duraklatıldı",
   "says.event.vm.ha-resumed": "{name} sanal makinesinin koruması sürdürüldü",
+  "says.event.vm.failback-on": "{name} sanal makinesi yük devretmeden sonra eski düğümüne kendiliğinden döner",
+  "says.event.vm.failback-off": "{name} sanal makinesi yük devretmeden sonra yeni düğümünde kalır",
   "says.event.vm.priority-set": "{name} sanal makinesinin yük devretme önceliği {priority} oldu",
   "says.event.vm.failed-over": "{old} düğümü arızalandı; {name} sanal makinesi bütün verileriyle {node} üzerinde başlatılıyor",
   "says.event.vm.failover-held": "{node} düğümüne erişilemiyor ve {name} sanal makinesi başka bir yerde başlatılmıyor: {why}",

@@ -29,7 +29,6 @@ MANIFEST: Final = Feature(
         policy_commands.PauseFailover,
         policy_commands.ResumeFailover,
         policy_commands.EndHold,
-        policy_commands.SetPriority,
         policy_commands.ReportHaSettings,
         queries.ListProtections,
         queries.SummarizeHa,

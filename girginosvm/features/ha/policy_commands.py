@@ -85,17 +85,29 @@ class ReportHaSettings(Command, frozen=True, kw_only=True):
         return change_policy(tx, **{name: value for name, value in values.items() if value != getattr(before, name)})
 
 
-def _change_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings:
+def require_replicated(tx: Tx, vm: str) -> None:
+    """Raise NotFound unless the disks of a VM are replicated."""
     row = load_vm(tx, vm)
     if not row.replicated:
         detail = phrase("the disks of VM {name} are not replicated", name=row.name)
         raise NotFound(
             "not-replicated", detail, hint=phrase("replicate them first: girginosvm ha prepare {name}", name=row.name)
         )
-    change_vm(tx, vm, **columns)
+
+
+def failover_settings(tx: Tx, vm: str) -> VmFailoverSettings:
+    """Return the settings of a VM for failover. One that is not replicated has the defaults."""
     row = load_vm(tx, vm)
-    tx.event(kind, "vm", vm, event_text(kind, name=row.name, priority=row.priority))
     return VmFailoverSettings(row.name, row.paused, row.held_until_ms > tx.log_time_ms, row.priority)
+
+
+def change_replicated_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings:
+    """Change columns of ``ha_vm``, and write an event of this ``kind``."""
+    require_replicated(tx, vm)
+    change_vm(tx, vm, **columns)
+    settings = failover_settings(tx, vm)
+    tx.event(kind, "vm", vm, event_text(kind, name=settings.vm, priority=settings.priority))
+    return settings
 
 
 @action(
@@ -113,7 +125,7 @@ class PauseFailover(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
-        return _change_vm(tx, self.vm, "vm.ha-paused", paused=1)
+        return change_replicated_vm(tx, self.vm, "vm.ha-paused", paused=1)
 
 
 @action(
@@ -131,7 +143,7 @@ class ResumeFailover(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
-        return _change_vm(tx, self.vm, "vm.ha-resumed", paused=0)
+        return change_replicated_vm(tx, self.vm, "vm.ha-resumed", paused=0)
 
 
 @action(
@@ -149,24 +161,4 @@ class EndHold(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
-        return _change_vm(tx, self.vm, "vm.hold-ended", held_until_ms=0, counted_from_ms=tx.log_time_ms)
-
-
-@action(
-    "POST /v1/vms/{vm}/ha/priority",
-    cli="ha set",
-    permission="ha.change",
-    summary="Set which VMs start first after a failure",
-    audit="set the priority of VM {vm}",
-    response=VmFailoverSettings,
-    levels=(2,),
-    examples=("girginosvm ha set db01 --priority 10",),
-)
-class SetPriority(Command, frozen=True, kw_only=True):
-    """If the standby node lacks the memory for all VMs of a failed host, those with a lower priority stay off."""
-
-    vm: VmRef
-    priority: Annotated[int, field("Higher numbers start first; VMs begin with 0.", ge=0, le=1000)]
-
-    def apply(self, tx: Tx) -> VmFailoverSettings:
-        return _change_vm(tx, self.vm, "vm.priority-set", priority=self.priority)
+        return change_replicated_vm(tx, self.vm, "vm.hold-ended", held_until_ms=0, counted_from_ms=tx.log_time_ms)

@@ -15,8 +15,9 @@ from girginosvm.features.diagnostics.cluster_checks import check_failover
 from girginosvm.features.diagnostics.facts import Failover
 from girginosvm.features.ha import failover
 from girginosvm.features.ha.commands import PromoteReplica, RecoverReplicas
-from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold, PauseFailover, ResumeFailover, SetPriority
+from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold, PauseFailover, ResumeFailover
 from girginosvm.features.ha.queries import DrillFailover, ListDecisions, ListFlaps, SummarizeHa
+from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.replica.protection import ReportProtected
 from tests.simulation.failover.faults import FAULTS, check_recovery, isolate, repair
@@ -250,7 +251,7 @@ def test_vm_with_higher_priority_gets_the_memory(chosen):
     async def scenario(cluster):
         vms = [await cluster.create_vm(name, memory_mb=4096) for name in ("a", "b")]
         high, low = vms[chosen], vms[1 - chosen]
-        cluster.run(SetPriority(vm=high, priority=5))
+        cluster.run(ChangeHaSettings(vm=high, priority=5))
         add_node(cluster.engine, SECOND, memory_gb=6)
         assert [DrillFailover(vm=vm).fetch(cluster.engine.reader).would_fail_over for vm in (high, low)] == [
             True,

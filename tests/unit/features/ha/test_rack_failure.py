@@ -7,7 +7,8 @@ from girginosvm.features.guest.access import AddSshKeys
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ha.facts import vms_of_unreachable_nodes
 from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.policy_commands import ReportHaSettings, SetPriority
+from girginosvm.features.ha.policy_commands import ReportHaSettings
+from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.migration.reports import CompleteMigration
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
@@ -30,7 +31,7 @@ def fail_rack(engine, *, memory_mb, max_nodes_per_min=10):
         engine.run(CompleteMigration(vm=vm, node=node, generation=generation), node=node)
         (row,) = engine.rows("SELECT epoch FROM replica_set WHERE vm = ?", vm)
         engine.run(ReportProtected(vm=vm, node=node, **row), node=node)
-        engine.run(SetPriority(vm=vm, priority=priority))
+        engine.run(ChangeHaSettings(vm=vm, priority=priority))
         engine.run(ReportReachability(node=node, away=True))
 
 

@@ -1,0 +1,29 @@
+"""Tables of failback.
+
+``failback_vm`` has the VMs that return by themselves. ``former_node`` has the node that a failure has taken a VM away
+from, as long as the VM is elsewhere and that node has a copy of its disks.
+"""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+CHANGES: Final = (
+    SchemaChange(
+        1,
+        """
+CREATE TABLE failback_vm (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE former_node (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER failback_vm_deleted AFTER DELETE ON replica_set BEGIN
+  DELETE FROM failback_vm WHERE vm = old.vm;
+END;
+CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM former_node WHERE vm = old.vm AND node = old.node;
+END;
+CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
+  DELETE FROM former_node WHERE vm = new.id AND node = new.node;
+END;
+""",
+        level=3,
+    ),
+)

@@ -19,6 +19,7 @@ from girginosvm.daemon import service_manager
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
 from girginosvm.hypervisor.lease.guard import Guard
+from girginosvm.hypervisor.lease.nft_library import NftLibrary
 
 
 def main(argv: list[str]) -> int:
@@ -38,7 +39,15 @@ def main(argv: list[str]) -> int:
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     runtime_dir = Path(resolve_root(arguments.root, os.environ), "run/girginosvm")
     files, log = LeaseFiles(runtime_dir / "leases"), Logger().bind(process="guard")
-    guard = Guard(files, NftFrameFilter(), SystemClock(), log, HostShutdown(runtime_dir))
+    guard = Guard(files, _frame_filter(log), SystemClock(), log, HostShutdown(runtime_dir))
     service_manager.report_ready()
     asyncio.run(service_manager.run_with_watchdog(guard.run()))
     return 0
+
+
+def _frame_filter(log: Logger) -> NftFrameFilter:
+    try:
+        return NftFrameFilter(NftLibrary().run_script)
+    except OSError as error:
+        log.warning("guard.library-missing", detail=f"{error}; the slower program nft is used instead")
+        return NftFrameFilter()

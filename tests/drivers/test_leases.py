@@ -22,6 +22,7 @@ from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import FrameFilter, NftFrameFilter
 from girginosvm.hypervisor.lease.guard import Guard, LeaseMessage, sign
+from girginosvm.hypervisor.lease.nft_library import NftLibrary
 from girginosvm.hypervisor.process import run_checked
 from tests.support.ports import free_port
 
@@ -45,7 +46,7 @@ def frame_arrives(source: str, target: str) -> bool:
     return False
 
 
-@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.host)])
+@pytest.fixture(params=["fake", *(pytest.param(name, marks=pytest.mark.host) for name in ("program", "library"))])
 def network(request: pytest.FixtureRequest, tmp_path: Path) -> Network:
     """The filter, and a function that says for both directions whether frames of gvm1 pass."""
     if request.param == "fake":
@@ -53,7 +54,8 @@ def network(request: pytest.FixtureRequest, tmp_path: Path) -> Network:
         return fake, lambda: {fake.passes_frames("gvm1")}
     request.getfixturevalue("namespace")
     subprocess.run(["ip", "-batch", "-"], input=LINKS.encode(), check=True)
-    return NftFrameFilter(), lambda: {frame_arrives("guest", "outside"), frame_arrives("outside", "guest")}
+    frame_filter = NftFrameFilter(NftLibrary().run_script) if request.param == "library" else NftFrameFilter()
+    return frame_filter, lambda: {frame_arrives("guest", "outside"), frame_arrives("outside", "guest")}
 
 
 async def wait_until(condition: Callable[[], object]) -> None:
@@ -72,15 +74,15 @@ async def test_lease_ends_by_itself_and_late_renewal_fails(network: Network) -> 
     await wait_until(lambda: passes() == {True})
     await frame_filter.enforce(["gvm1"])
     assert passes() == {False}
-    for number, duration_ms in ((1, HOUR_MS), (2, 500)):
+    for number, duration_ms in ((10, HOUR_MS), (20, 500)):
         assert await frame_filter.begin_renewal(number, HOUR_MS)
         assert await frame_filter.renew(number, {"gvm1": duration_ms})
         await frame_filter.enforce(["gvm1", "gvm2"])  # keeps leases
         await wait_until(lambda ms=duration_ms: passes() == {ms == HOUR_MS})
-    assert await frame_filter.begin_renewal(3, 10)
+    assert await frame_filter.begin_renewal(30, 10)
     limit_ms = SystemClock().monotonic_ms() + 50
     await wait_until(lambda: SystemClock().monotonic_ms() > limit_ms)
-    assert not await frame_filter.renew(3, {"gvm1": HOUR_MS})
+    assert not await frame_filter.renew(30, {"gvm1": HOUR_MS})
     assert passes() == {False}
     await frame_filter.enforce([])
     await wait_until(lambda: passes() == {True})
@@ -108,6 +110,69 @@ async def test_vm_has_network_as_long_as_other_host_grants_it(network: Network, 
             guard.cancel()
 
 
+async def test_closed_interface_passes_nothing_although_it_has_a_lease(network: Network) -> None:
+    frame_filter, passes = network
+    await wait_until(lambda: passes() == {True})
+    assert not await frame_filter.can_close()
+    await frame_filter.enforce(["gvm1"], ["gvm1"])
+    assert await frame_filter.can_close()
+    assert await frame_filter.begin_renewal(1, HOUR_MS)
+    assert await frame_filter.renew(2, {"gvm1": HOUR_MS, "gvm2": HOUR_MS, "192.0.2.1": HOUR_MS, "::2": HOUR_MS})
+    assert not await frame_filter.renew(2, {"gvm1": HOUR_MS})
+    assert passes() == {False}
+    await frame_filter.enforce(["gvm1"])
+    await wait_until(lambda: passes() == {True})
+
+
+async def test_guard_closes_interface_again_after_the_rules_were_deleted(network: Network, tmp_path: Path) -> None:
+    frame_filter, passes = network
+    files = LeaseFiles(tmp_path / "leases")
+    files.write_spec(msgspec.structs.replace(lease_spec("none", 1, 2), closed=True))
+    await wait_until(lambda: passes() == {True})
+    guard = asyncio.create_task(Guard(files, frame_filter, SystemClock(), Logger()).run())
+    await wait_until(lambda: passes() == {False})
+    guard.cancel()
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+async def test_new_agent_undoes_an_interrupted_change(network: Network, tmp_path: Path, is_closed: bool) -> None:
+    frame_filter, passes = network
+    files = LeaseFiles(tmp_path / "leases")
+    files.write_spec(msgspec.structs.replace(lease_spec("none", 1, 2), closed=is_closed))
+    await frame_filter.enforce([], [] if is_closed else ["gvm1"])
+    await wait_until(lambda: passes() == {is_closed})
+    await HostLeases(files, frame_filter).observe()
+    await wait_until(lambda: passes() == {not is_closed})
+
+
+@pytest.mark.parametrize("lost", ["address", "peer_address", "second_address", "second_peer_address"])
+async def test_lease_is_renewed_over_either_network_beside_a_silent_standby_node(tmp_path: Path, lost: str) -> None:
+    own, other = LeaseFiles(tmp_path / "own"), LeaseFiles(tmp_path / "other")
+    first, second = (free_port(), free_port()), (free_port(), free_port())
+
+    def on_two_networks(role: str, order: int) -> LeaseSpec:
+        address, peer_address = (f"127.0.0.1:{port}" for port in second[::order])
+        spec = lease_spec(role, *first[::order])
+        return msgspec.structs.replace(spec, second_address=address, second_peer_address=peer_address)
+
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:  # the guard can neither use this port nor get an answer
+        silent.bind(("127.0.0.1", 0))
+        spec = msgspec.structs.replace(on_two_networks("enforce", 1), **{lost: f"127.0.0.1:{silent.getsockname()[1]}"})
+        own.write_spec(spec)
+        own.write_spec(msgspec.structs.replace(spec, vm="unknown", taps=("gvm2",)))
+        other.write_spec(on_two_networks("grant", -1))
+        frame_filter = FakeFrameFilter(FakeHostState(tmp_path / "host.json"), SystemClock())
+        guards = [
+            asyncio.create_task(Guard(files, frame_filter, SystemClock(), Logger()).run()) for files in (own, other)
+        ]
+        await wait_until(lambda: own.observe(spec).renewed_ms)
+        assert (frame_filter.passes_frames("gvm1"), frame_filter.passes_frames("gvm2")) == (True, False)
+        granted = other.observe(spec)
+        assert granted.granted_until_ms == granted.granted_ms + spec.wait_ms
+        for guard in guards:
+            guard.cancel()
+
+
 class CountingFilter(FakeFrameFilter):
     """Records what each call enforces, and fails the first ``failures`` of them."""
 
@@ -116,12 +181,12 @@ class CountingFilter(FakeFrameFilter):
         self.calls: list[list[str]] = []
         self._failures = failures
 
-    async def enforce(self, taps: Sequence[str]) -> None:
+    async def enforce(self, taps: Sequence[str], closed: Sequence[str] = ()) -> None:
         self.calls.append(list(taps))
         await asyncio.sleep(0)
         if len(self.calls) <= self._failures:
             raise HostError("program-failed", "nft has failed")
-        await super().enforce(taps)
+        await super().enforce(taps, closed)
 
 
 def numbered_specs(count: int) -> list[LeaseSpec]:
@@ -165,7 +230,7 @@ async def test_guard_grants_signed_requests_only(tmp_path: Path, peer: socket.so
     files.write_spec(spec)
     guard = Guard(files, NftFrameFilter(), SystemClock(), Logger())
     task = asyncio.create_task(guard.run())
-    await wait_until(lambda: guard._transport)
+    await wait_until(lambda: guard._transports)
     request = LeaseMessage("request", "vm", "nonce", HOUR_MS)
     grant, unknown = msgspec.structs.replace(request, kind="grant"), msgspec.structs.replace(request, vm="../vm")
     for data in (b"", b"\xff" * 2000, sign(request, "other"), sign(grant, "secret"), sign(unknown, "secret")):

@@ -157,6 +157,8 @@ def test_host_answers_for_routed_addresses_only_with_a_lease(new_lab):
     assert node.call(leases.begin_renewal, 1, 60_000)
     assert node.call(leases.renew, 1, dict.fromkeys(addresses, 60_000))
     assert answered() == [True, True]
+    node.call(leases.enforce, (), addresses)
+    assert answered() == [False, False]
 
 
 @pytest.mark.parametrize("gateway", ["192.0.2.1", "2001:db8:1::1"])

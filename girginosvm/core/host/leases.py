@@ -1,7 +1,8 @@
-"""Types and times of interface leases. All times are shares of ``wait_ms``, which is ``GIRGINOSVM_STALE_AFTER``.
+"""Types and times of interface leases. All times are shares of ``wait_ms``.
 
-The standby node does not start a VM for ``wait_ms`` after it has granted a lease. That lease ends at most
-``RENEWAL_LIMIT + DURATION`` of this time after the request. The rest allows for clocks that run at different speeds.
+The standby node keeps the interfaces of a VM closed for ``wait_ms`` after it has granted a lease. That lease ends at
+most ``RENEWAL_LIMIT + DURATION`` of this time after the request. The remaining fifth allows for clocks that run at
+different speeds: chrony may slew each one by 8.3 %.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ from typing import Final, Literal
 
 import msgspec
 
-RENEWAL_INTERVAL: Final = 0.1
-RENEWAL_LIMIT: Final = 0.25  # a grant that is used later than this after the request has no effect
-DURATION: Final = 0.5
+RENEWAL_INTERVAL: Final = 1 / 12
+RENEWAL_LIMIT: Final = 2 / 15  # a grant that is used later than this after the request has no effect
+DURATION: Final = 2 / 3
 # A node whose lease is older gives up the protection, before the VM would lose its network.
-MAX_AGE: Final = 0.35
+MAX_AGE: Final = 1 / 3
 
 # grant: the standby node. request: the VM's node renews the lease. enforce: it also drops frames without one.
 LeaseRole = Literal["none", "grant", "request", "enforce"]
@@ -24,7 +25,10 @@ LeaseRole = Literal["none", "grant", "request", "enforce"]
 class LeaseSpec(msgspec.Struct, frozen=True, kw_only=True):
     """This host's part in the lease of a VM. Addresses are IP:port, for UDP.
 
-    ``routed`` are the VM's IP addresses for which the host answers ARP and neighbour solicitations itself."""
+    ``routed`` are the VM's IP addresses for which the host answers ARP and neighbour solicitations itself.
+    ``closed``: taps and routed addresses pass nothing, in any role and also with a lease. The second addresses are on
+    the replication network, if there is one; a grant on either network counts.
+    """
 
     vm: str
     role: LeaseRole
@@ -34,6 +38,15 @@ class LeaseSpec(msgspec.Struct, frozen=True, kw_only=True):
     taps: tuple[str, ...]
     wait_ms: int
     routed: tuple[str, ...] = ()
+    closed: bool = False
+    second_address: str = ""
+    second_peer_address: str = ""
+
+    @property
+    def paths(self) -> tuple[tuple[str, str], ...]:
+        """The address of this host and that of the other one, for each network."""
+        second = (self.second_address, self.second_peer_address)
+        return ((self.address, self.peer_address), *([second] if all(second) else ()))
 
     @property
     def subjects(self) -> tuple[str, ...]:
@@ -46,6 +59,7 @@ class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):
 
     spec: LeaseSpec | None = None
     renewed_ms: int = 0
+    granted_ms: int = 0
     granted_until_ms: int = 0
 
     def is_fresh(self, now_ms: int) -> bool:
@@ -58,7 +72,7 @@ class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):
 
     def may_announce(self, now_ms: int) -> bool:
         """Whether the host may say that it has the VM. Such frames do not pass the filter that enforces the lease."""
-        return self.spec is None or self.spec.role != "enforce" or self.is_fresh(now_ms)
+        return self.spec is None or (not self.spec.closed and (self.spec.role != "enforce" or self.is_fresh(now_ms)))
 
     def is_granted(self, now_ms: int) -> bool:
         """Whether the other host still uses the last grant of this one, if it has got it without a delay."""

@@ -11,6 +11,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
+from girginosvm.hypervisor.lease.frame_filter import RENEWALS
 from girginosvm.hypervisor.lease.guard import Guard
 
 
@@ -22,14 +23,18 @@ class FakeFrameFilter:
         self._clock = clock
         self._limits_ms: dict[int, int] = {}
 
-    async def enforce(self, taps: Sequence[str]) -> None:
+    async def enforce(self, taps: Sequence[str], closed: Sequence[str] = ()) -> None:
         """See ``FrameFilter``."""
         with self._state.edit("leases") as leases:
-            leases["enforced"] = list(taps)
+            leases["enforced"], leases["closed"] = list(taps), list(closed)
+
+    async def can_close(self) -> bool:
+        """See ``FrameFilter``."""
+        return "closed" in self._state.section("leases")
 
     async def begin_renewal(self, number: int, limit_ms: int) -> bool:
         """See ``FrameFilter``."""
-        self._limits_ms = {number: self._clock.monotonic_ms() + limit_ms}
+        self._limits_ms = dict.fromkeys(range(number, number + RENEWALS), self._clock.monotonic_ms() + limit_ms)
         return "enforced" in self._state.section("leases")
 
     async def renew(self, number: int, durations_ms: Mapping[str, int]) -> bool:
@@ -46,7 +51,7 @@ class FakeFrameFilter:
         """For tests: whether the VM behind this device reaches the network."""
         leases = self._state.section("leases")
         is_leased = leases.get("until_ms", {}).get(tap, 0) > self._clock.monotonic_ms()
-        return is_leased or tap not in leases.get("enforced", ())
+        return tap not in leases.get("closed", ()) and (is_leased or tap not in leases.get("enforced", ()))
 
 
 class FakeLeases(HostLeases):

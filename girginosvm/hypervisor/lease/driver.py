@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
-from girginosvm.core.errors import disk_error
+from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.hypervisor.lease.files import LeaseFiles
-from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subjects
+from girginosvm.hypervisor.lease.frame_filter import FrameFilter, restricted_subjects
 
 
 class HostLeases:
@@ -22,9 +23,14 @@ class HostLeases:
         self._filter = frame_filter
         self._lock = asyncio.Lock()
         self._waiting: dict[object, tuple[str, LeaseSpec | None]] = {}  # by call; None removes the lease of the VM
+        self._filter_may_differ = True  # a change may have been interrupted, also in the last process
 
     async def observe(self) -> dict[str, ObservedLease]:
-        """See ``Leases``."""
+        """See ``Leases``. After an interrupted change, the filter is first set to what the files say."""
+        if self._filter_may_differ and not self._lock.locked() and self._files.specs():
+            with contextlib.suppress(HostError):  # a guest may be waiting for a step that needs no filter
+                async with self._lock:
+                    await self._apply({})
         return {vm: self._files.observe(spec) for vm, spec in self._files.specs().items()}
 
     async def ensure(self, spec: LeaseSpec) -> None:
@@ -52,7 +58,8 @@ class HostLeases:
             self._waiting.pop(call, None)
 
     async def _apply(self, changes: dict[str, LeaseSpec | None]) -> None:
-        await self._filter.enforce(enforced_subjects(filter(None, (self._files.specs() | changes).values())))
+        self._filter_may_differ = True
+        await self._filter.enforce(*restricted_subjects(filter(None, (self._files.specs() | changes).values())))
         try:
             for vm, spec in changes.items():
                 if spec is None:
@@ -61,3 +68,4 @@ class HostLeases:
                     self._files.write_spec(spec)
         except OSError as error:
             raise disk_error("directory-refused", str(error.filename), error) from error
+        self._filter_may_differ = False

@@ -1,11 +1,12 @@
 """The files through which the agent and the guard share leases, so that neither needs the other one to run.
 
-The agent writes ``<vm>.json``. The guard writes the times in ``<vm>.renewed`` and ``<vm>.granted``. The directory is
-empty after a boot.
+The agent writes ``<vm>.json``. The guard writes the times in ``<vm>.renewed``, ``<vm>.asked`` and ``<vm>.granted``.
+The directory is empty after a boot. During an upgrade, an agent and a guard of different releases share these files.
 """
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import msgspec
@@ -21,7 +22,11 @@ class LeaseFiles:
 
     def specs(self) -> dict[str, LeaseSpec]:
         """Return all leases by VM."""
-        specs = (self.spec(path.stem) for path in sorted(self._directory.glob("*.json")))
+        try:
+            names = sorted(os.listdir(self._directory))
+        except FileNotFoundError:
+            return {}
+        specs = (self.spec(name.removesuffix(".json")) for name in names if name.endswith(".json"))
         return {spec.vm: spec for spec in specs if spec is not None}
 
     def spec(self, vm: str) -> LeaseSpec | None:
@@ -34,6 +39,7 @@ class LeaseFiles:
         return ObservedLease(
             spec=msgspec.structs.replace(spec, secret=""),
             renewed_ms=int(self._read(spec.vm, "renewed") or 0),
+            granted_ms=int(self._read(spec.vm, "asked") or 0),
             granted_until_ms=int(self._read(spec.vm, "granted") or 0),
         )
 
@@ -47,22 +53,26 @@ class LeaseFiles:
         """Record when the present lease was requested."""
         self._write(vm, "renewed", b"%d" % at_ms)
 
-    def record_grant(self, vm: str, until_ms: int) -> None:
-        """Record until when this host must not start the VM. The time never goes back."""
-        self._write(vm, "granted", b"%d" % max(until_ms, int(self._read(vm, "granted") or 0)))
+    def record_grant(self, vm: str, at_ms: int, wait_ms: int) -> None:
+        """Record a grant, and until when this host must not open the VM's interfaces. That time never goes back."""
+        self._write(vm, "granted", b"%d" % max(at_ms + wait_ms, int(self._read(vm, "granted") or 0)))
+        self._write(vm, "asked", b"%d" % at_ms)
 
     def remove(self, vm: str) -> None:
         """Delete all files of a lease."""
         for path in self._directory.glob(f"{vm}.*"):
             path.unlink(missing_ok=True)
 
+    # These two run several times a second for each VM, and would spend most of their time in pathlib.
     def _read(self, vm: str, suffix: str) -> bytes:
         try:
-            return (self._directory / f"{vm}.{suffix}").read_bytes()
+            with open(f"{self._directory}/{vm}.{suffix}", "rb", buffering=0) as file:
+                return file.read()
         except FileNotFoundError:
             return b""
 
     def _write(self, vm: str, suffix: str, data: bytes) -> None:
-        partial = self._directory / f"{vm}.{suffix}.new"
-        partial.write_bytes(data)
-        partial.replace(self._directory / f"{vm}.{suffix}")
+        path = f"{self._directory}/{vm}.{suffix}"
+        with open(f"{path}.new", "wb") as file:
+            file.write(data)
+        os.replace(f"{path}.new", path)

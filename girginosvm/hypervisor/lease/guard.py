@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import hmac
 import secrets
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, Literal
 
 import msgspec
@@ -22,12 +24,13 @@ from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.hypervisor.lease.files import LeaseFiles
-from girginosvm.hypervisor.lease.frame_filter import FrameFilter, enforced_subjects
+from girginosvm.hypervisor.lease.frame_filter import RENEWALS, FrameFilter, restricted_subjects
 
 _IDLE_INTERVAL_S: Final = 1.0
-_ATTEMPTS: Final = 4  # in the first half of the interval
+_RESTORE_INTERVAL_S: Final = 0.1
 _MAC_BYTES: Final = 32
 _MAX_DATAGRAM_BYTES: Final = 256
+_socket_address: Final = functools.lru_cache(maxsize=1024)(parse_host_port)
 
 
 class LeaseMessage(msgspec.Struct, frozen=True, array_like=True):
@@ -66,78 +69,99 @@ class Guard(asyncio.DatagramProtocol):
         self._clock = clock
         self._log = log
         self._specs: dict[str, LeaseSpec] = {}
-        self._transport: asyncio.DatagramTransport | None = None
-        self._address = ""
+        self._transports: dict[str, asyncio.DatagramTransport] = {}  # by the address of this host
+        self._restored: tuple[list[str], list[str]] | None = None
         self._nonce = ""
         self._unanswered: dict[str, LeaseSpec] = {}
+        self._granted: list[LeaseSpec] = []
         self._all_answered = asyncio.Event()
+        self._errors: dict[str, str] = {}
 
     async def run(self) -> None:
         """Run until it is cancelled."""
-        last_error = ""
         try:
             while True:
                 started_ms, interval_s = self._clock.monotonic_ms(), _IDLE_INTERVAL_S
-                try:
-                    interval_s, last_error = await self._run_round(), ""
-                except (OSError, HostError) as error:
-                    if str(error) != last_error:
-                        self._log.error("guard.failed", address=self._address, detail=str(error))
-                    last_error = str(error)
+                with self._log_failure(""):
+                    interval_s = await self._run_round()
                 await asyncio.sleep(interval_s - (self._clock.monotonic_ms() - started_ms) / 1000)
         finally:
-            self._close()
+            for transport in self._transports.values():
+                transport.close()
+
+    @contextlib.contextmanager
+    def _log_failure(self, address: str) -> Iterator[None]:
+        """Log an error of the host instead of raising it, unless it is the same as the last time."""
+        last_error = self._errors.pop(address, "")
+        try:
+            yield
+        except (OSError, HostError) as error:
+            self._errors[address] = str(error)
+            if str(error) != last_error:
+                self._log.error("guard.failed", address=address, detail=str(error))
 
     async def _run_round(self) -> float:
         """Renew all leases. Returns the seconds from the beginning of this round to the next one."""
-        self._specs = {vm: spec for vm, spec in self._files.specs().items() if spec.role != "none"}
-        await self._listen(next((spec.address for spec in self._specs.values()), self._address))
+        specs = self._files.specs()
+        self._specs = {vm: spec for vm, spec in specs.items() if spec.role != "none"}
+        if self._specs:
+            await self._listen({own for spec in self._specs.values() for own, _ in spec.paths if own})
+        # The agent may have changed the filter while the guard restored it.
+        is_outdated = self._restored not in (None, restricted_subjects(specs.values()))
+        self._restored = None
+        if is_outdated or (any(spec.closed for spec in specs.values()) and not await self._filter.can_close()):
+            await self._restore_filter()
         held = [spec for spec in self._specs.values() if spec.role != "grant"]
         if not held:
             return _IDLE_INTERVAL_S
         wait_ms = min(spec.wait_ms for spec in held)
-        interval_s = wait_ms * leases.RENEWAL_INTERVAL / 1000
-        number, requested_ms = secrets.randbits(32), self._clock.monotonic_ms()
-        if not await self._filter.begin_renewal(number, int(wait_ms * leases.RENEWAL_LIMIT)):
-            self._log.warning("guard.filter-missing", detail="another program has deleted the nftables table")
-            await self._filter.enforce(enforced_subjects(self._files.specs().values()))
-            return interval_s / _ATTEMPTS
-        granted = await self._request(held, interval_s / 2)
-        durations_ms = {name: int(spec.wait_ms * leases.DURATION) for spec in granted for name in spec.subjects}
-        if granted and await self._filter.renew(number, durations_ms):
-            for spec in granted:
-                self._files.record_renewal(spec.vm, requested_ms)
-        return interval_s
+        limit_ms = int(wait_ms * leases.RENEWAL_LIMIT)
+        number, requested_ms = secrets.randbits(31), self._clock.monotonic_ms()
+        if not await self._filter.begin_renewal(number, limit_ms):
+            await self._restore_filter()
+            return _RESTORE_INTERVAL_S
+        await self._renew(held, number, requested_ms, limit_ms)
+        return wait_ms * leases.RENEWAL_INTERVAL / 1000
 
-    async def _listen(self, address: str) -> None:
-        if address and (address != self._address or self._transport is None):
-            self._close()
-            self._address = address
-            self._transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-                lambda: self, local_addr=parse_host_port(address)
-            )
+    async def _restore_filter(self) -> None:
+        self._log.warning("guard.filter-missing", detail="another program has deleted the nftables table")
+        self._restored = restricted_subjects(self._files.specs().values())
+        await self._filter.enforce(*self._restored)
 
-    def _close(self) -> None:
-        if self._transport is not None:
-            self._transport.close()
-            self._transport = None
+    async def _listen(self, addresses: set[str]) -> None:
+        """Receive on exactly these addresses. One that the host lacks does not stop the leases on the other."""
+        for address in self._transports.keys() - addresses:
+            self._transports.pop(address).close()
+        for address in sorted(addresses - self._transports.keys()):
+            with self._log_failure(address):
+                self._transports[address], _ = await asyncio.get_running_loop().create_datagram_endpoint(
+                    lambda: self, local_addr=_socket_address(address)
+                )
 
-    async def _request(self, specs: list[LeaseSpec], timeout_s: float) -> list[LeaseSpec]:
-        """Ask the standby nodes, and return the leases that they have granted."""
+    async def _renew(self, specs: list[LeaseSpec], number: int, requested_ms: int, limit_ms: int) -> None:
+        """Ask the standby nodes until the kernel's limit. Each attempt ends with a renewal of what was granted by then,
+        so a standby node that does not answer delays the leases of the others by one attempt only."""
         self._nonce = secrets.token_hex(16)
-        self._unanswered = {spec.vm: spec for spec in specs}
+        self._unanswered, self._granted = {spec.vm: spec for spec in specs}, []
         self._all_answered.clear()
-        for _ in range(_ATTEMPTS):
+        for attempt in range(RENEWALS):
             for spec in self._unanswered.values():
-                self._send(spec, LeaseMessage("request", spec.vm, self._nonce, spec.wait_ms))
+                self._send(spec, LeaseMessage("request", spec.vm, self._nonce, spec.wait_ms), spec.paths)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s / _ATTEMPTS):
+                async with asyncio.timeout(limit_ms / 1000 / (RENEWALS + 1)):
                     await self._all_answered.wait()
-        return [spec for spec in specs if spec.vm not in self._unanswered]
+            granted, self._granted = self._granted, []
+            durations_ms = {name: int(spec.wait_ms * leases.DURATION) for spec in granted for name in spec.subjects}
+            if granted and await self._filter.renew(number + attempt, durations_ms):
+                for spec in granted:
+                    self._files.record_renewal(spec.vm, requested_ms)
+            if not (self._unanswered or self._granted) or self._clock.monotonic_ms() >= requested_ms + limit_ms:
+                return
 
-    def _send(self, spec: LeaseSpec, message: LeaseMessage) -> None:
-        if self._transport is not None and spec.peer_address:
-            self._transport.sendto(sign(message, spec.secret), parse_host_port(spec.peer_address))
+    def _send(self, spec: LeaseSpec, message: LeaseMessage, paths: Iterable[tuple[str, str]]) -> None:
+        for own, peer in paths:
+            if peer and (transport := self._transports.get(own)):
+                transport.sendto(sign(message, spec.secret), _socket_address(peer))
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
         """Handle a request or a grant. Everything else is dropped without an answer."""
@@ -150,16 +174,18 @@ class Guard(asyncio.DatagramProtocol):
             return
         if message.kind == "request" and spec.role == "grant":
             if not (self._shutdown and self._shutdown.has_begun()):
-                self._grant(message)
-        elif message.kind == "grant" and message.nonce == self._nonce:
-            self._unanswered.pop(message.vm, None)
+                self._grant(message, addr)
+        elif message.kind == "grant" and message.nonce == self._nonce and message.vm in self._unanswered:
+            self._granted.append(self._unanswered.pop(message.vm))
             if not self._unanswered:
                 self._all_answered.set()
 
-    def _grant(self, request: LeaseMessage) -> None:
+    def _grant(self, request: LeaseMessage, sender: tuple[Any, ...]) -> None:
         """Record the grant first, and check the role afterwards. The agent changes the role first, and reads the record
         afterwards. So it knows of every grant that is ever sent."""
-        self._files.record_grant(request.vm, self._clock.monotonic_ms() + request.wait_ms)
+        self._files.record_grant(request.vm, self._clock.monotonic_ms(), request.wait_ms)
         spec = self._files.spec(request.vm)
         if spec is not None and spec.role == "grant":
-            self._send(spec, msgspec.structs.replace(request, kind="grant"))
+            # The grant takes the network of its request, and goes to no other address than the lease names.
+            paths = [path for path in spec.paths[1:] if _socket_address(path[1]) == sender[:2]] or spec.paths[:1]
+            self._send(spec, msgspec.structs.replace(request, kind="grant"), paths)

@@ -166,9 +166,9 @@ def test_all_vms_stay_connected_when_guard_of_standby_node_stops_and_nft_is_slow
     """In virtual time, a call for each of these 12 VMs takes as long as one for each of 300 VMs on a real host."""
     enforce = FakeFrameFilter.enforce
 
-    async def enforce_slowly(self, taps):
+    async def enforce_slowly(self, *subjects):
         await asyncio.sleep(0.5)
-        await enforce(self, taps)
+        await enforce(self, *subjects)
 
     async def scenario(cluster):
         vms = [await cluster.create_vm(f"vm{number}", memory_mb=64) for number in range(12)]

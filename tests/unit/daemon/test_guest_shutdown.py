@@ -119,6 +119,6 @@ def test_standby_node_waits_for_the_end_of_its_grants_within_the_time_limit(
         vm="vm", role="grant", address="", peer_address="", secret="", taps=(), wait_ms=8000 if waits else 7_200_000
     )
     files.write_spec(spec)
-    files.record_grant("vm", clock.monotonic_ms() + spec.wait_ms)
+    files.record_grant("vm", clock.monotonic_ms(), spec.wait_ms)
     subprocess.run([sys.executable, "-m", "girginosvm", "__shut-down-guests", "--root", tmp_path], cwd=REPO, check=True)
     assert files.observe(spec).is_granted(clock.monotonic_ms()) is not waits

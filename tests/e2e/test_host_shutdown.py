@@ -11,6 +11,7 @@ import pytest
 from tests.support.lab import installable
 from tests.support.lab.almalinux_host import AlmaLinuxHost, build_requirements
 from tests.support.lab.lab_switch import Switch
+from tests.support.lab.namespaces import wait_until
 
 pytestmark = pytest.mark.lab
 
@@ -84,6 +85,8 @@ def test_late_guests_are_powered_off_without_agent_and_raft_and_start_after_the_
     node.start()
     events = last_events(node)
     assert [events[name] for name in (deaf, hung, "theirs")] == [*["guest.powered-off"] * 2, "guest.still-on"]
+    # The list cannot show that they have started: until the agent's first report it has the state from before the boot.
+    wait_until(lambda: {deaf, hung} <= set(node.run("virsh", "list", "--name").stdout.split()), 60, "both guests")
     for name in ("deaf", "hung"):
         node.wait_for_vm(name, "running")
     assert sorted(node.run("virsh", "list", "--name").stdout.split()) == [deaf, hung]

@@ -36,6 +36,10 @@ async def _always() -> bool:
     return True
 
 
+async def _no_silence(node: str) -> int:
+    return 0
+
+
 class NodeContext:
     """Gives a reconciler or handler access to its node's host, database and log. Tests replace its parts."""
 
@@ -60,6 +64,7 @@ class NodeContext:
         check_ownership: Callable[[bool], Awaitable[str]] = _no_doubt,
         reconciler_errors: Callable[[], list[str]] = list,
         is_fully_connected: Callable[[], Awaitable[bool]] = _always,
+        silence_at_leader_ms: Callable[[str], Awaitable[int]] = _no_silence,
     ) -> None:
         self.node = node
         self.node_name = node_name
@@ -91,6 +96,10 @@ class NodeContext:
         self.reconciler_errors = reconciler_errors
         # Returns whether this node follows a leader, and has all connections to other members that it needs.
         self.is_fully_connected = is_fully_connected
+        # Returns for how long the leader has had no message from a node; 0 if no leader answers.
+        self.silence_at_leader_ms = silence_at_leader_ms
+        # The nodes that have failed by the fast rule, with the ms of their silence. ``liveness`` keeps it current.
+        self.silent_nodes: dict[str, int] = {}
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
         self.selftest_lock = asyncio.Lock()
         self.selftest_filters: tuple[InterfaceFilter, ...] = ()

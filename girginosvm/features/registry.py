@@ -41,6 +41,7 @@ FEATURES: Final = (
     "uefi",
     "failback",
     "ha_settings",
+    "liveness",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

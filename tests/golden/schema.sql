@@ -142,6 +142,10 @@ CREATE TABLE lease_history (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_history_end ON lease_history (until_ms, id);
 CREATE INDEX lease_history_text ON lease_history (text);
+CREATE TABLE liveness_node_setting (node TEXT PRIMARY KEY, dead_after_ms INTEGER) STRICT, WITHOUT ROWID;
+CREATE TABLE liveness_policy (
+  id INTEGER PRIMARY KEY CHECK (id = 1), dead_after_ms INTEGER, is_inherited INTEGER NOT NULL
+) STRICT;
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, incarnation TEXT NOT NULL, feature_level INTEGER NOT NULL, event_chain BLOB NOT NULL
@@ -177,6 +181,7 @@ CREATE TABLE network (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX network_bridge ON network (bridge);
 CREATE INDEX network_number ON network (number);
+CREATE TABLE network_gap (gap_ms INTEGER PRIMARY KEY, node TEXT NOT NULL, at_ms INTEGER NOT NULL) STRICT;
 CREATE TABLE network_problem (
   network TEXT NOT NULL, node TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, node)
 ) STRICT, WITHOUT ROWID;

@@ -199,7 +199,7 @@ def record_recovery(log: LogRecorder) -> None:
             ReportMember(member=member, name=f"m{digit}", address=f"192.0.2.{digit}:1995", api="192.0.2.5:1996"),
             node=member,
         )
-    log.run(ArmHa(), actor=ADA)
+    log.run(ArmHa(dead_after="2s"), actor=ADA)
     command = RecordRecovery(
         member=FIRST,
         recovery="44444444-2222-7333-8444-555555555555",

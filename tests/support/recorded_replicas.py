@@ -17,6 +17,7 @@ from girginosvm.features.ha.policy_commands import (
     ResumeFailover,
 )
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.node.commands import ReportReachability
@@ -102,6 +103,11 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
     """The VM fails over to the other node and back, and is then on hold."""
     log.expect_refusal("ha-few-nodes", ArmHa())
     log.run(ReportHaSettings(node=NODE, policy=Policy(armed=True, flap_threshold=2)))
+    log.run(ReportDeadAfter(node=NODE, dead_after_ms=1000))
+    log.run(ReportNetworkGap(node=NODE, silent_node=OTHER, gap_ms=700))
+    log.run(ForgetNetworkGaps(node=NODE))
+    log.run(ReportDeadAfter(node=NODE, dead_after_ms=0))
+    log.run(ReportDeadAfter(node=NODE))
     log.run(ChangeHaSettings(vm=vm, priority=5), actor=ADA)
     for node, standby in ((NODE, OTHER), (OTHER, NODE)):
         log.run(ReportUnprotected(vm=vm, node=node, connected=False), node=node)

@@ -3,6 +3,8 @@ export default {
   // Kinds of objects, for the placeholder {resource}.
   "cannot accept storage pool {pool} now: node {node} is unreachable": "{pool} depolama havuzu şu anda kabul edilemiyor: {node} düğümüne erişilemiyor",
   "libvirt does not describe {domain}": "libvirt, {domain} hakkında bilgi vermiyor",
+  "dead_after cannot be longer than stale_after, which is {stale_after_s} s": "dead_after, {stale_after_s} sn olan stale_after değerinden uzun olamaz",
+  "choose a shorter time or off, or raise GIRGINOSVM_STALE_AFTER": "daha kısa bir süre ya da off seçin veya GIRGINOSVM_STALE_AFTER değerini artırın",
   "resource.VM": "sanal makine",
   "resource.disk": "disk",
   "resource.group": "güvenlik grubu",

@@ -8,6 +8,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.columns import COLUMNS
+from girginosvm.cli.display.notes import result_notes
 from girginosvm.cli.errors import CliError
 from girginosvm.core.parsing.units import GIB, MIB, format_size
 
@@ -76,6 +77,10 @@ class Console:
             value = {name: item for name, item in value.items() if name != "policy"}
         form = invocation.options._format or "table"
         write(value, form, self.stdout, columns=columns, terminal=self.stdout_is_tty, may_drop=not are_selected)
+        for note in result_notes(invocation.command["name"], value) if invocation.is_table else ():
+            self.stdout.flush()
+            for line in ("", *wrap_on_terminal(note, 0, self.stderr_is_tty)):
+                self.print_message(line)
 
 
 def escape_control_characters(text: str) -> str:

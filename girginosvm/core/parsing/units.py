@@ -12,6 +12,8 @@ KIB: Final = 1024
 MIB: Final = 1024**2
 GIB: Final = 1024**3
 TIB: Final = 1024**4
+MIN_DEAD_AFTER_MS: Final = 500
+MAX_DEAD_AFTER_MS: Final = 3_600_000
 
 _NAMES: Final = {KIB: "KiB", MIB: "MiB", GIB: "GiB", TIB: "TiB"}
 _FACTORS: Final = {"": 0, "b": 1} | {
@@ -43,6 +45,23 @@ def parse_duration_s(text: str) -> int:
         raise ValueError(f"{text!r} is not a duration; examples: 20s, 15m, 1h, 7d")
     parts = re.findall(_DURATION_PART, folded)
     return round(sum(float(number.replace(",", ".")) * _SECONDS[unit] for number, unit in parts))
+
+
+def parse_dead_after_ms(text: str) -> int:
+    """Return the milliseconds of ``800ms``, ``1.5s`` or ``2m``, and 0 for ``off``. Raises ValueError.
+
+    The unit is required: 800 could be meant as seconds or as milliseconds.
+    """
+    _check_length(text)
+    folded = fold_case(text)
+    if folded == "off":
+        return 0
+    match = re.fullmatch(r"([0-9]{1,9}(?:[.,][0-9]{1,2})?) *(ms|sec|min|[smh])", folded)
+    if match:
+        duration_ms = round(float(match[1].replace(",", ".")) * (1 if match[2] == "ms" else 1000 * _SECONDS[match[2]]))
+        if MIN_DEAD_AFTER_MS <= duration_ms <= MAX_DEAD_AFTER_MS:
+            return duration_ms
+    raise ValueError(f"{text!r} is neither a duration from 500ms to 1h, with its unit, nor off; examples: 800ms, 5s")
 
 
 def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:

@@ -7,16 +7,28 @@ from typing import Annotated
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import NotFound, SafetyCheckFailed
+from girginosvm.core.errors import Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.parsing.units import parse_dead_after_ms
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.facts import load_vm
 from girginosvm.features.ha.policy import change_policy, change_vm, load_node_policy
 from girginosvm.features.ha.responses import VmFailoverSettings
+from girginosvm.features.liveness import service as liveness
 from girginosvm.features.node import service as nodes
-from girginosvm.features.replica.failover_policy import Policy
+from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+class ArmedPolicy(Policy, frozen=True, kw_only=True):
+    """The settings after `ha arm`. A host counts as failed after ``dead_after_ms`` of silence (0: only after
+    ``stale_after_s``), and its VMs get their network ``lease_wait_ms`` after the failure. Both are missing below
+    feature level 3."""
+
+    dead_after_ms: int = 0
+    lease_wait_ms: int = 0
 
 
 @action(
@@ -25,12 +37,35 @@ from girginosvm.state.tx import Tx
     permission="ha.arm",
     summary="Switch automatic failover on",
     audit="switch automatic failover on",
-    response=Policy,
-    levels=(2,),
+    response=ArmedPolicy,
+    levels=(2, 3),
+    examples=("girginosvm ha arm", "girginosvm ha arm --dead-after 5s"),
 )
 class ArmHa(Command, frozen=True, kw_only=True):
     """When a host fails, its VMs with replicated disks (`ha prepare`) start on their other node. Protection begins
-    within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness."""
+    within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness.
+
+    By default the VMs start about 1.5 s after the failure, get their network after 6 s, and their guests then have to
+    boot. A gap in the network looks like a failure: a host that is cut off for a second has its VMs restarted. The
+    cluster waits longer for a day after each such gap; this command ends that."""
+
+    dead_after: Annotated[
+        str,
+        field(
+            "The silence after which a host counts as failed: from 500ms to stale_after, or off to wait for "
+            "stale_after. At first it is 800ms. Without this option it stays as it is.",
+            max_length=32,
+            since=2,
+        ),
+    ] = ""
+
+    def validate(self) -> None:
+        """Raise Invalid if ``dead_after`` is no time."""
+        try:
+            if self.dead_after:
+                parse_dead_after_ms(self.dead_after)
+        except ValueError as error:
+            raise Invalid("request-invalid", str(error), errors=(field_error("/dead_after", str(error)),)) from error
 
     def apply(self, tx: Tx) -> Policy:
         count = len(tx.all("SELECT id FROM member WHERE state = 'member' ORDER BY id"))
@@ -43,7 +78,23 @@ class ArmHa(Command, frozen=True, kw_only=True):
                 ),
                 hint=phrase("add nodes; the third one can be a witness without VMs: girginosvm explain ha-few-nodes"),
             )
-        return change_policy(tx, armed=True)
+        return _apply_options(tx, self, change_policy(tx, armed=True))
+
+
+def _without_options(tx: Tx, command: ArmHa, policy: Policy) -> Policy:
+    return policy
+
+
+@since(version=2, before=_without_options)
+def _apply_options(tx: Tx, command: ArmHa, policy: Policy) -> Policy:
+    liveness.forget_gaps(tx)
+    if command.dead_after:
+        wanted_ms = parse_dead_after_ms(command.dead_after)
+        liveness.require_within_stale_after(tx, wanted_ms)
+        liveness.set_dead_after(tx, wanted_ms)
+    return ArmedPolicy(
+        **msgspec.structs.asdict(policy), dead_after_ms=dead_after_ms(tx), lease_wait_ms=lease_wait_ms(tx)
+    )
 
 
 @action(

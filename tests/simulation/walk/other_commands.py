@@ -33,6 +33,7 @@ LEFT_OUT = {
     "the incident replace_disk sends it": {"AcceptPool"},
     "it is ReportAdoptedVm for lower feature levels": {"ReportDiskSizes"},
     "it is AddNetwork for several networks": {"ImportNetworks"},
+    "it changes no VM, only when a host counts as failed": {"liveness"},
     "PrepareVm enters the log as this command": {"CreateReplicas"},
     "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},
     "nodes send it in the walk, but too rarely to require it": {

@@ -21,6 +21,7 @@ from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.join.commands import JoinVm
+from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
@@ -109,6 +110,9 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportReplicaRemoved": lambda: ReportReplicaRemoved(vm="v", node=NODE),
     "ReportProtected": lambda: ReportProtected(vm="v", node=NODE, epoch=0),
     "ReportUnprotected": lambda: ReportUnprotected(vm="v", node=NODE, connected=False),
+    "ReportDeadAfter": lambda: ReportDeadAfter(node=NODE, dead_after_ms=0),
+    "ReportNetworkGap": lambda: ReportNetworkGap(node=NODE, silent_node="n2", gap_ms=500),
+    "ForgetNetworkGaps": lambda: ForgetNetworkGaps(node=NODE),
     "ReportHaSettings": lambda: ReportHaSettings(node=NODE, policy=Policy(armed=True)),
     "DecideFailover": lambda: DecideFailover(vm="v", node=NODE, epoch=0, disk="", connected=False, lease_left_ms=0),
     "DescribeMember": lambda: ReportMember(

@@ -38,6 +38,8 @@ UNNUMBERED = {
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it
+    "ReportDeadAfter",  # is repeated until the database has it
+    "ReportNetworkGap",  # the longest one counts
     "ReportUefiVariables",  # has a generation, and is repeated until the database has it
     "ReportAnnouncement",  # names the request that it answers
     "ReportAcceptance",  # names the log index of its request

@@ -213,6 +213,8 @@ def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple
     by_name = {str(command["name"]): command for command in commands}
     if list(words[:3]) == ["net", "pool", "add"] and any(word.partition("=")[0] == "--file" for word in words):
         return by_name["net pool import"], 3
+    if list(words[:2]) == ["ha", "drill"] and any(word.partition("=")[0] in ("--node", "--domain") for word in words):
+        return by_name["ha what-if"], 2
     if best[0] is None and words:
         alias, length = aliases.match_alias(by_name, words)
         return by_name.get(alias), length

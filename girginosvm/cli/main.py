@@ -192,6 +192,9 @@ class CommandLine:
         self._console.print_result(value, invocation)
         if command["name"] == "vm list" and invocation.is_table:
             self._print_note(table_additions.restart_note(value["items"]))
+        if command["name"] == "ha status" and invocation.is_table and value["items"]:
+            for note in table_additions.worst_outage_notes(client):
+                self._print_note(note)
         if command["name"] == "vm top" and value["unreachable"]:
             self._console.print_message(f"not shown: the VMs of unreachable nodes ({', '.join(value['unreachable'])})")
         if command["name"] == "doctor":

@@ -30,6 +30,23 @@ def restart_note(vms: list[dict[str, Any]]) -> str:
     return f"Changes wait for `vm reboot`: {', '.join(names[:_MAX_NAMES])}{more} (--filter restart_needed=true)."
 
 
+def worst_outage_notes(client: Client) -> list[str]:
+    """Return the lines below `ha status`: the worst failure of a node and of a failure domain, and missing reserves."""
+    try:
+        outages = client.get("/v1/ha/outages").value
+    except CliError:
+        return []
+    worst = (next((item for item in outages["items"] if item["kind"] == kind), None) for kind in ("node", "domain"))
+    notes = [
+        f"Worst {item['kind']} to lose: {item['name']}. The quorum {'holds' if item['quorum'] else 'is lost'}; "
+        f"VMs down: {item['vms_down']}, restarting: {item['vms_restarting']} "
+        f"(girginosvm ha drill --{item['kind']} {item['name']})."
+        for item in worst
+        if item
+    ]
+    return [*notes, f"Warning: {outages['detail']}."] if outages["detail"] else notes
+
+
 def quorum_warning(node: str, client: Client) -> str:
     """Warn if the cluster cannot do without this node. The text is empty if it can."""
     try:

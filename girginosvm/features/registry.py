@@ -39,6 +39,8 @@ FEATURES: Final = (
     "diagnostics",
     "selftest",
     "uefi",
+    "reserve",
+    "drill",
     "failback",
     "ha_settings",
     "liveness",

@@ -110,6 +110,8 @@ def test_failed_checks_have_advice() -> None:
 MESSAGE_SOURCES = (
     "features/ha/decision.py",
     "features/ha/queries.py",
+    "features/drill/prediction.py",
+    "features/drill/queries.py",
     "features/ha/failed_starts.py",
     "features/uefi/service.py",
     "features/processor/overview.py",

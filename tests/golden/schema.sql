@@ -199,6 +199,30 @@ CREATE TABLE node_cordon (
   node TEXT NOT NULL, holder TEXT NOT NULL CHECK (holder IN ('person', 'maintenance', 'drain')), why TEXT NOT NULL,
   actor TEXT NOT NULL, at_ms INTEGER NOT NULL, moves_vms INTEGER NOT NULL DEFAULT 0, PRIMARY KEY (node, holder)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER reserve_domain_added AFTER INSERT ON node_domain BEGIN
+  DELETE FROM node_reserve WHERE node IN (SELECT new.node UNION SELECT replica.node FROM vm JOIN replica ON replica.vm = vm.id WHERE vm.node = new.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (SELECT new.node UNION SELECT replica.node FROM vm JOIN replica ON replica.vm = vm.id WHERE vm.node = new.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
+CREATE TRIGGER reserve_domain_deleted AFTER DELETE ON node_domain BEGIN
+  DELETE FROM node_reserve WHERE node IN (SELECT old.node UNION SELECT replica.node FROM vm JOIN replica ON replica.vm = vm.id WHERE vm.node = old.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (SELECT old.node UNION SELECT replica.node FROM vm JOIN replica ON replica.vm = vm.id WHERE vm.node = old.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
 CREATE TABLE node_domain (node TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_load (
   node TEXT PRIMARY KEY, memory_bytes INTEGER NOT NULL, vcpus INTEGER NOT NULL, vms INTEGER NOT NULL
@@ -206,6 +230,9 @@ CREATE TABLE node_load (
 CREATE TABLE node_processor (node TEXT PRIMARY KEY, processor TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_release (
   node TEXT PRIMARY KEY, release TEXT NOT NULL, level INTEGER NOT NULL, at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE node_reserve (
+  node TEXT PRIMARY KEY, node_bytes INTEGER NOT NULL, domain_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER batch_deleted AFTER DELETE ON operation WHEN old.noun = 'batch' BEGIN
   DELETE FROM batch_result WHERE batch = old.id;
@@ -286,6 +313,42 @@ CREATE TRIGGER replica_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM replica_disk WHERE vm = old.vm AND NOT EXISTS (SELECT 1 FROM replica WHERE vm = old.vm);
   DELETE FROM replica_set WHERE vm = old.vm AND NOT EXISTS (SELECT 1 FROM replica WHERE vm = old.vm);
 END;
+CREATE TRIGGER reserve_copy_added AFTER INSERT ON replica BEGIN
+  DELETE FROM node_reserve WHERE node IN (new.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (new.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
+CREATE TRIGGER reserve_copy_changed AFTER UPDATE OF node, removing ON replica BEGIN
+  DELETE FROM node_reserve WHERE node IN (old.node, new.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (old.node, new.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
+CREATE TRIGGER reserve_copy_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM node_reserve WHERE node IN (old.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (old.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
 CREATE TABLE replica (
   vm TEXT NOT NULL, node TEXT NOT NULL, number INTEGER NOT NULL, removing INTEGER NOT NULL, keeps INTEGER NOT NULL,
   booked INTEGER NOT NULL, created INTEGER NOT NULL DEFAULT 0, detached INTEGER NOT NULL DEFAULT 0, attach_requested INTEGER NOT NULL DEFAULT 0, undecided INTEGER NOT NULL DEFAULT 0,
@@ -331,6 +394,9 @@ CREATE TABLE reservation (
   network TEXT NOT NULL, text TEXT NOT NULL, created_index INTEGER NOT NULL, mac TEXT NOT NULL, note TEXT NOT NULL,
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, text)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE reserve_policy (
+  id INTEGER PRIMARY KEY CHECK (id = 1), scope TEXT NOT NULL, inherited INTEGER NOT NULL
+) STRICT;
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
@@ -407,6 +473,18 @@ CREATE TRIGGER replicated_vm_deleted AFTER DELETE ON vm BEGIN
 END;
 CREATE TRIGGER replicated_vm_moved AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
   UPDATE replica SET booked = (node <> new.node) WHERE vm = new.id AND removing = 0;
+END;
+CREATE TRIGGER reserve_vm_changed AFTER UPDATE OF node, memory_bytes ON vm WHEN new.node <> old.node OR new.memory_bytes <> old.memory_bytes BEGIN
+  DELETE FROM node_reserve WHERE node IN (SELECT node FROM replica WHERE vm = new.id);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (SELECT node FROM replica WHERE vm = new.id) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
 END;
 CREATE TRIGGER schedule_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM schedule WHERE vm = old.id;
@@ -526,6 +604,30 @@ CREATE TRIGGER pinning_migration_ended AFTER DELETE ON vm_migration BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
     UNION SELECT target FROM vm_migration WHERE vm = old.vm UNION SELECT node FROM replica WHERE vm = old.vm);
 END;
+CREATE TRIGGER reserve_migration_added AFTER INSERT ON vm_migration BEGIN
+  DELETE FROM node_reserve WHERE node IN (new.target);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (new.target) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
+CREATE TRIGGER reserve_migration_deleted AFTER DELETE ON vm_migration BEGIN
+  DELETE FROM node_reserve WHERE node IN (old.target);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (old.target) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
 CREATE TABLE vm_migration (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, source TEXT NOT NULL, target TEXT NOT NULL,
   state TEXT NOT NULL CHECK (state IN ('preparing', 'copying')), pool TEXT NOT NULL, port INTEGER NOT NULL,
@@ -549,6 +651,30 @@ CREATE TABLE vm_nic (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_nic_network ON vm_nic (network);
 CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER reserve_pages_booked AFTER INSERT ON vm_pinning WHEN new.huge_bytes > 0 BEGIN
+  DELETE FROM node_reserve WHERE node IN (new.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (new.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
+CREATE TRIGGER reserve_pages_released AFTER DELETE ON vm_pinning WHEN old.huge_bytes > 0 BEGIN
+  DELETE FROM node_reserve WHERE node IN (old.node);
+  INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
+  SELECT node, max(bytes) AS largest, sum(bytes) AS total FROM (SELECT r.node, vm.node AS source,
+    CASE WHEN d.domain IS NOT NULL AND d.domain IS NOT own.domain THEN 'domain ' || d.domain ELSE vm.node END AS unit,
+    sum(vm.memory_bytes - ifnull(p.huge_bytes, 0)) AS bytes
+  FROM replica r JOIN vm ON vm.id = r.vm LEFT JOIN vm_pinning p ON p.vm = r.vm AND p.node = r.node
+  LEFT JOIN node_domain d ON d.node = vm.node LEFT JOIN node_domain own ON own.node = r.node
+  WHERE r.node IN (old.node) AND r.removing = 0 AND r.node <> vm.node
+    AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
+  GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
+END;
 CREATE TABLE vm_pinning (
   vm TEXT NOT NULL, node TEXT NOT NULL, pinning TEXT NOT NULL, memory_bytes INTEGER NOT NULL,
   huge_bytes INTEGER NOT NULL, PRIMARY KEY (vm, node)

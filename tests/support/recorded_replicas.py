@@ -24,6 +24,7 @@ from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
+from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE
@@ -102,6 +103,8 @@ def _take_over(log: LogRecorder, vm: str) -> None:
 def _fail_over(log: LogRecorder, vm: str) -> None:
     """The VM fails over to the other node and back, and is then on hold."""
     log.expect_refusal("ha-few-nodes", ArmHa())
+    for scope in ("none", "domain", "node"):
+        log.run(SetReserve(scope=scope), actor=ADA)
     log.run(ReportHaSettings(node=NODE, policy=Policy(armed=True, flap_threshold=2)))
     log.run(ReportDeadAfter(node=NODE, dead_after_ms=1000))
     log.run(ReportNetworkGap(node=NODE, silent_node=OTHER, gap_ms=700))

@@ -45,6 +45,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "installation list": ("address", "state", "node", "actor", "started_at", "id"),
     "membership token list": ("id", "state", "created_by", "created_at", "expires_at", "used_by"),
     "ha status": ("vm", "node", "standby", "state", "priority", "detail"),
+    "ha outages": ("kind", "name", "quorum", "vms_down", "vms_restarting", "vms_losing_standby"),
+    "ha reserve list": ("node", "scope", "reserved_bytes", "reserved_for", "free_bytes", "missing_bytes"),
     "ha history": ("at", "vm", "action", "text"),
     "ha flaps": ("vm", "node", "failovers", "held_until"),
     "drbd status": ("vm", "node", "role", "disk", "connection", "synced_percent", "changed_bytes", "problem"),

@@ -33,7 +33,10 @@ _TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
     "by_hand": ((), "command", "what"),
 }
 # The columns of nested lists.
-_NESTED_COLUMNS: Final = {"operations": ("kind", "state", "step", "created_at", "finished_at", "problem", "id")}
+_NESTED_COLUMNS: Final = {
+    "outcomes": ("vm", "node", "outcome", "detail"),
+    "operations": ("kind", "state", "step", "created_at", "finished_at", "problem", "id"),
+}
 
 
 class Console:

@@ -85,7 +85,7 @@ class MoveAfterFailedStart(Command, frozen=True, kw_only=True):
         facts = load_facts(tx, row, tx.log_time_ms)
         record_decision(tx, row, facts, Decision("failover", reason), contact_at_ms=tx.log_time_ms - RETRY_FOR_MS)
         tx.event("vm.start-failed", "vm", self.vm, event_text("vm.start-failed", name=row.name, why=[reason]))
-        start_migration(tx, self.vm)
+        start_migration(tx, self.vm, uses_reserve=True)
         change_vm(tx, self.vm, start_moves=start.moves + 1)
         count_failover(tx, row, load_policy(tx))
         return {"accepted": True}

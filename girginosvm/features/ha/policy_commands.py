@@ -18,17 +18,19 @@ from girginosvm.features.ha.responses import VmFailoverSettings
 from girginosvm.features.liveness import service as liveness
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms
+from girginosvm.features.reserve.service import SCOPE_HELP, Scope, load_scope, set_scope
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 
 class ArmedPolicy(Policy, frozen=True, kw_only=True):
     """The settings after `ha arm`. A host counts as failed after ``dead_after_ms`` of silence (0: only after
-    ``stale_after_s``), and its VMs get their network ``lease_wait_ms`` after the failure. Both are missing below
-    feature level 3."""
+    ``stale_after_s``), and its VMs get their network ``lease_wait_ms`` after the failure. ``reserve``: the failure
+    for which memory is kept free. All three are missing below feature level 3."""
 
     dead_after_ms: int = 0
     lease_wait_ms: int = 0
+    reserve: Scope = "none"
 
 
 @action(
@@ -58,6 +60,9 @@ class ArmHa(Command, frozen=True, kw_only=True):
             since=2,
         ),
     ] = ""
+    reserve: Annotated[
+        Scope | None, field(f"{SCOPE_HELP} At first it is node. Without this option it stays as it is.", since=2)
+    ] = None
 
     def validate(self) -> None:
         """Raise Invalid if ``dead_after`` is no time."""
@@ -92,8 +97,13 @@ def _apply_options(tx: Tx, command: ArmHa, policy: Policy) -> Policy:
         wanted_ms = parse_dead_after_ms(command.dead_after)
         liveness.require_within_stale_after(tx, wanted_ms)
         liveness.set_dead_after(tx, wanted_ms)
+    if command.reserve:
+        set_scope(tx, command.reserve)
     return ArmedPolicy(
-        **msgspec.structs.asdict(policy), dead_after_ms=dead_after_ms(tx), lease_wait_ms=lease_wait_ms(tx)
+        **msgspec.structs.asdict(policy),
+        dead_after_ms=dead_after_ms(tx),
+        lease_wait_ms=lease_wait_ms(tx),
+        reserve=load_scope(tx),
     )
 
 

@@ -25,6 +25,7 @@ from girginosvm.features.ha.facts import (
     recent_failovers,
 )
 from girginosvm.features.ha.records import StoredDecision, WatchedVm
+from girginosvm.features.ha.timing import expected_times
 from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
@@ -51,14 +52,13 @@ _DECISION_COLUMNS: Final = {
     "standby": "standby",
     "action": "action",
 }
-_START_S: Final = 2  # promotion and start of QEMU, until a failover has been measured
 
 
 def _time(at_ms: int) -> str:
     return rfc3339(at_ms) if at_ms else ""
 
 
-def _with_cause(reader: Reader, row: WatchedVm, reason: Message) -> Message:
+def with_cause(reader: Reader, row: WatchedVm, reason: Message) -> Message:
     """Replace the reason "no lease" by the problem that the VM's node has reported about its copy, if there is one.
 
     A VM without protection usually lacks its lease, so that reason is only the default.
@@ -78,6 +78,14 @@ def _migration_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
     return []
 
 
+def _domain_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
+    domain = reader.value(
+        "SELECT domain FROM node_domain WHERE node IN (?, ?) GROUP BY domain HAVING count(*) = 2",
+        (row.node, row.standby),
+    )
+    return [message("ha.same-domain", standby=row.standby_name, domain=domain)] if domain else []
+
+
 def all_protections(reader: Reader) -> list[responses.Protection]:
     """The protection of each VM with replicated disks."""
     return _protections(reader, reader.load(WatchedVm, _REPLICATED + " ORDER BY vm.id"))
@@ -89,7 +97,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
     items = []
     for row in rows:
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
-        reasons = [_with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
+        reasons = [with_cause(reader, row, reason) for reason in obstacles(facts, policy)]
         degraded = (
             [message("ha.degraded", node=facts.node, standby=facts.standby)] if needed_node(reader, row.id) else []
         )
@@ -97,7 +105,9 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
             *degraded,
             *uefi.standby_warnings(reader, row.id, row.standby_name),
             *_migration_warnings(reader, row),
+            *_domain_warnings(reader, row),
         ]
+        times = None if reasons else expected_times(reader, row.id)
         states = {
             "paused": facts.paused,
             "held": facts.held,
@@ -115,6 +125,8 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
                 detail="; ".join(reason.text for reason in (*reasons, *warnings)),
                 messages=reasons,
                 warnings=warnings,
+                starts_after_ms=times.start_ms if times else None,
+                network_after_ms=times.network_ms if times else None,
                 priority=row.priority,
                 failovers=recent_failovers(reader, row, now_ms),
                 held_until=_time(row.held_until_ms if facts.held else 0),
@@ -190,18 +202,15 @@ class ListFlaps(ListQuery, frozen=True, kw_only=True):
     response=responses.Drill,
 )
 class DrillFailover(Query, frozen=True, kw_only=True):
-    """Changes nothing. It checks the conditions of a real failover, and lists all that are not met."""
+    """Changes nothing. It checks the conditions of a real failover, and lists all that are not met.
+
+    In place of a VM, --node NODE and --domain DOMAIN check the failure of all their VMs; see `ha what-if`."""
 
     vm: VmRef
 
     def fetch(self, reader: Reader) -> responses.Drill:
         (item,) = _protections(reader, [_load_vm(reader, self.vm)])
-        last = reader.one(
-            "SELECT running_at_ms - at_ms AS ms FROM ha_decision WHERE vm = ? AND running_at_ms > 0 "
-            "ORDER BY number DESC LIMIT 1",
-            (self.vm,),
-        )
-        start_s = -(-last["ms"] // 1000) if last else _START_S
+        times = expected_times(reader, self.vm)
         return responses.Drill(
             vm=item.vm,
             node=item.node,
@@ -209,7 +218,8 @@ class DrillFailover(Query, frozen=True, kw_only=True):
             would_fail_over=not item.messages,
             obstacles=[reason.text for reason in item.messages],
             warnings=[warning.text for warning in item.warnings],
-            expected_s=None if item.messages else load_policy(reader).stale_after_s + start_s,
+            expected_s=None if item.messages else -(-times.start_ms // 1000),
+            expected="" if item.messages else times.text,
         )
 
 

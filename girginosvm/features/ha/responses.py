@@ -21,7 +21,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     ``state``: protected, unprotected, paused, held, stopped, or degraded: the copy on ``node`` is not up to date, so
     the VM depends on ``standby``. ``messages``: all reasons against a failover. ``warnings``: what does not prevent
     one, such as a processor that allows no live migration. ``detail`` has both. ``failovers``: those of the last hour
-    that count towards a hold.
+    that count towards a hold. If it would be taken over, the VM would run ``starts_after_ms`` after the failure, and
+    have its network after ``network_after_ms``; its guest then has to boot.
     """
 
     id: str
@@ -35,6 +36,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     failovers: int
     held_until: str
     warnings: list[Message] = []
+    starts_after_ms: int | None = None
+    network_after_ms: int | None = None
 
 
 class Protections(msgspec.Struct, frozen=True):
@@ -46,8 +49,8 @@ class Protections(msgspec.Struct, frozen=True):
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True):
-    """``expected_s``: from the failure until the VM is started, without the boot of its guest. ``warnings`` do not
-    prevent the failover."""
+    """``expected_s``: from the failure until the VM is started, without the boot of its guest.
+    ``expected`` also says when its network is open. ``warnings`` do not prevent the failover."""
 
     vm: str
     node: str
@@ -55,6 +58,7 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True):
     would_fail_over: bool
     obstacles: list[str]
     expected_s: int | None
+    expected: str = ""
     warnings: list[str] = []
 
 

@@ -15,13 +15,13 @@ from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement import group_conflict
 from girginosvm.features.node.placement_types import GroupMembers
 from girginosvm.features.pinning import service as pinnings
+from girginosvm.features.reserve import service as reserve
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.requirements import missing_firmware
 from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -29,37 +29,13 @@ from girginosvm.state.versions import since
 _UNAVAILABLE_POOL: Final = "SELECT problem FROM pool_found WHERE pool = ? AND node = ? AND capacity_bytes = 0"
 
 
-class _Node(Record, frozen=True, kw_only=True):
-    """``taken_bytes``: the memory that the node would take over if the VM's failure domain failed."""
-
-    id: str
-    shares_domain: bool
-    usable_bytes: int
-    provisioned_bytes: int
-    taken_bytes: int
-
-
-def _load_nodes(tx: Tx, vm: Vm) -> dict[str, _Node]:
-    domain = tx.value("SELECT domain FROM node_domain WHERE node = ?", (vm.node,)) or None
-    rows = tx.load(
-        _Node,
-        "SELECT id, ifnull(domain = ?2, 0) AS shares_domain, node.memory_bytes - reserve_bytes AS usable_bytes, "
-        "ifnull(load.memory_bytes, 0) AS provisioned_bytes, ifnull(taken.bytes, 0) AS taken_bytes FROM node "
-        "LEFT JOIN node_domain d ON d.node = id LEFT JOIN node_load load ON load.node = id "
-        "LEFT JOIN (SELECT r.node, sum(memory_bytes) AS bytes FROM replica r JOIN vm ON vm.id = r.vm "
-        "LEFT JOIN node_domain own ON own.node = vm.node WHERE r.removing = 0 AND r.node <> vm.node "
-        "AND (vm.node = ?1 OR own.domain = ?2) GROUP BY r.node) taken ON taken.node = id ORDER BY id",
-        (vm.node, domain),
-    )
-    return {row.id: row for row in rows}
-
-
 def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool) -> str:
     """Choose the node for the second copy, and book the VM's dedicated cores there. Raises the reason if there is none.
 
     ``live`` says that the guest must be able to migrate to it.
     """
-    result = place(tx, vm, group_members_by_node(tx, vm.project, vm.anti_affinity), target=target, live=live)
+    members = group_members_by_node(tx, vm.project, vm.anti_affinity)
+    result = place(tx, vm, members, reserved=reserve.kept_from_copy(tx, vm.node), target=target, live=live)
     standby = _best_standby(tx, vm, [candidate.node for candidate in result.candidates if not candidate.code])
     pinnings.book(tx, vm.id, standby, pinnings.demand_of(tx, vm))
     return standby
@@ -68,14 +44,21 @@ def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool) -> str:
 @since(level=3, before=legacy.best_standby)
 def _best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
     """Prefer a node that has the memory for all VMs that it would take over together with this one, then another
-    failure domain, then the fewest VMs and copies of the VM's anti-affinity group, then the most memory to spare."""
-    loads = _load_nodes(tx, vm)
+    failure domain, then the fewest VMs and copies of the VM's anti-affinity group, then the least memory to take over
+    together with this VM, then the most memory to spare.
+
+    So the VMs of one host start on several nodes at once, and each of those has to reserve little.
+    """
+    domains = tx.mapping("SELECT node, domain FROM node_domain ORDER BY node")
+    unused = tx.mapping(f"{reserve.UNUSED_SQL} ORDER BY id")
+    taken = reserve.taken_over(tx, vm.node, "domain")
     members = group_members_by_node(tx, vm.project, vm.anti_affinity, with_copies=True)
 
-    def rank(node: str) -> tuple[bool, bool, int, int]:
-        load = loads[node]
-        spare_bytes = load.usable_bytes - load.provisioned_bytes - load.taken_bytes - vm.memory_bytes
-        return spare_bytes < 0, load.shares_domain, len(members.get(node, GroupMembers()).names), -spare_bytes
+    def rank(node: str) -> tuple[bool, bool, int, int, int]:
+        taken_bytes, group = taken.get(node, 0), members.get(node, GroupMembers())
+        spare_bytes = unused[node] - taken_bytes - vm.memory_bytes
+        shares_domain = node in domains and domains[node] == domains.get(vm.node)
+        return spare_bytes < 0, shares_domain, len(group.names), taken_bytes, -spare_bytes
 
     return min(suitable, key=rank)
 

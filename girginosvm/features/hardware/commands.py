@@ -17,6 +17,7 @@ from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import ProcessorSettings
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.reserve.service import keeping_reserve
 from girginosvm.features.uefi.service import forget_variables
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
@@ -134,6 +135,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             )
 
     def apply(self, tx: Tx) -> VmChanged:
+        with keeping_reserve(tx, self.vm):
+            return self._change(tx)
+
+    def _change(self, tx: Tx) -> VmChanged:
         is_label = _LABELS.issuperset(self.changes())
         row = get_vm(tx, self.vm, allow_deleting=False) if is_label else tasks.get_idle_vm(tx, self.vm)
         self._set_labels(tx, row)

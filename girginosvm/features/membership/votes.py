@@ -44,6 +44,11 @@ class Votes(msgspec.Struct, frozen=True):
     absent: tuple[str, ...]
 
     @property
+    def has_quorum(self) -> bool:
+        """Whether a majority of the voters is present."""
+        return self.count - len(self.absent) > self.count // 2
+
+    @property
     def has_spare(self) -> bool:
         """Whether a majority remains when one more voter fails."""
         return self.count - len(self.absent) - 1 > self.count // 2

@@ -209,6 +209,7 @@ class _Planner:
 
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
+        self._moved: list[str] = []
         self._memory: Counter[str] = Counter()
         self._disks: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by node and pool
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
@@ -221,7 +222,7 @@ class _Planner:
     def place(self, row: Vm, *, target: str = "") -> _Reason | None:
         """Reserve a node for a VM. Returns why the VM cannot move, or None if it can."""
         try:
-            request = migration_request(self._reader, row, target=target)
+            request = migration_request(self._reader, row, target=target, moved=self._moved)
             needs = space_needed(self._reader, row, target=request.node)
             request, pools = with_space(self._reader, request, needs, self._disks)
         except Problem as problem:
@@ -233,6 +234,7 @@ class _Planner:
             return _Reason(code="address-taken", detail=str(reason))
         if failure := _recent_failure(self._reader, row.id):
             return failure
+        self._moved.append(row.id)
         self._memory[result.node] += request.memory_bytes
         self._disks[result.node] += needs
         if row.anti_affinity:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
+
+import msgspec
 
 from girginosvm.core.errors import Conflict, Problem, SafetyCheckFailed, Unavailable
 from girginosvm.core.host.pool_paths import default_format
@@ -20,6 +23,7 @@ from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.records import ObservedCopy
+from girginosvm.features.reserve import service as reserve
 from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.space import bytes_on_file_system, with_space
@@ -111,21 +115,38 @@ def standby_of(db: Reader | Tx, row: Vm) -> str:
     return next((node for node in replicas.replica_nodes(db, row.id) if node != row.node), "")
 
 
-def has_target(reader: Reader, row: Vm, *, target: str = "") -> bool:
+def has_target(reader: Reader, row: Vm, *, target: str = "", uses_reserve: bool = False) -> bool:
     """Whether ``target``, or else any other node, could take the VM now."""
     try:
-        request = migration_request(reader, row, target=target)
+        request = migration_request(reader, row, target=target, uses_reserve=uses_reserve)
         request, pools = with_space(reader, request, space_needed(reader, row, target=request.node))
     except Problem:
         return False
     return bool(nodes.preview_placement(reader, request, pools, group_members(reader, row)).node)
 
 
-def migration_request(reader: Reader, row: Vm, *, target: str = "") -> PlacementRequest:
-    """Return what a migration of the VM would ask of placement now. Raises the reason if it cannot move at all."""
+def migration_request(
+    reader: Reader, row: Vm, *, target: str = "", uses_reserve: bool = False, moved: Collection[str] = ()
+) -> PlacementRequest:
+    """Return what a migration of the VM would ask of placement now, after that of the VMs in ``moved``.
+
+    Raises the reason if it cannot move at all.
+    """
     if replicas.uses_replicas(reader, row.id):
         target = _other_replica(reader, row, target=target, pool="")
-    return placement_request(reader, row, target=target, live=not can_hand_over(reader, row))
+    request = placement_request(reader, row, target=target, live=not can_hand_over(reader, row))
+    return msgspec.structs.replace(
+        request, reserved=_reserved(reader, row, target, uses_reserve=uses_reserve, moved=moved)
+    )
+
+
+def _reserved(
+    db: Reader | Tx, row: Vm, target: str, *, uses_reserve: bool, moved: Collection[str] = ()
+) -> dict[str, int] | None:
+    """Return the reserved memory that a moving VM may not use, as ``PlacementRequest`` has it."""
+    if target not in replicas.replica_nodes(db, row.id):
+        return None
+    return {} if uses_reserve else {target: reserve.kept_from_move(db, row.id, target, moved=moved)}
 
 
 def group_members(db: Reader | Tx, row: Vm) -> dict[str, GroupMembers]:
@@ -136,20 +157,35 @@ def group_members(db: Reader | Tx, row: Vm) -> dict[str, GroupMembers]:
 
 
 def place(
-    tx: Tx, row: Vm, members: dict[str, GroupMembers], *, target: str = "", pool: str = "", live: bool = True
+    tx: Tx,
+    row: Vm,
+    members: dict[str, GroupMembers],
+    *,
+    reserved: dict[str, int] | None,
+    target: str = "",
+    pool: str = "",
+    live: bool = True,
 ) -> PlacementResult:
     """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
     request = placement_request(tx, row, target=target, pool=pool, live=live)
     request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
-    return nodes.place(tx, request, pools, members)
+    return nodes.place(tx, msgspec.structs.replace(request, reserved=reserved), pools, members)
 
 
 def start_migration(
-    tx: Tx, vm: str, *, target: str = "", pool: str = "", detect_zeroes: bool = False, bandwidth_mib_s: int = 0
+    tx: Tx,
+    vm: str,
+    *,
+    target: str = "",
+    pool: str = "",
+    detect_zeroes: bool = False,
+    bandwidth_mib_s: int = 0,
+    uses_reserve: bool = False,
 ) -> OperationStarted:
     """Start the migration of a running VM, or the handover of a replicated one that is off, after all checks.
 
-    Without ``target`` the cluster chooses the node. Memory and space are reserved there.
+    Without ``target`` the cluster chooses the node. Memory and space are reserved there. ``uses_reserve`` is for a
+    move in place of a failover: a replicated VM may then take all memory that its standby node keeps for failovers.
     """
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
@@ -165,7 +201,10 @@ def start_migration(
     is_replicated = replicas.uses_replicas(tx, vm)
     if is_replicated:
         target = _other_replica(tx, row, target=target, pool=pool)
-    placement = place(tx, row, group_members(tx, row), target=target, pool=pool, live=not is_handover)
+    reserved = _reserved(tx, row, target, uses_reserve=uses_reserve)
+    placement = place(
+        tx, row, group_members(tx, row), reserved=reserved, target=target, pool=pool, live=not is_handover
+    )
     target = placement.node
     pinnings.book(tx, vm, target, pinnings.demand_of(tx, row))
     _require_no_leftover(tx, row, row.node, target)

@@ -58,6 +58,7 @@ MESSAGES: Final = {
     "pool-unknown": "has not reported storage pool {pool} yet",
     "pool-faulty": "cannot use storage pool {pool}: {why}",
     "memory": "has too little memory: {free} free, {asked} requested",
+    "memory-reserved": "has too little memory: {free} free beside {reserved} reserved for failovers, {asked} requested",
     "pool-full": "has too little space in storage pool {pool}: {left} free above its reserve of {reserve}, {asked} "
     "requested",
     "group": "already has {names} of anti-affinity group {group}",

@@ -61,6 +61,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
 
     ``unschedulable`` is the reason why it gets no new VMs, or None. ``unreachable_ms`` is the time since the leader
     lost the connection, or -1. ``pool`` is None before the node has reported the requested pool.
+    ``reserve_bytes`` is kept for the host, and ``failover_bytes`` for the VMs that it would take over.
     """
 
     id: str
@@ -70,6 +71,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
     reserve_bytes: int = 0
     provisioned_bytes: int = 0
     idle_huge_bytes: int = 0
+    failover_bytes: int = 0
     firmwares: tuple[str, ...] = ()
     unschedulable: PlacementMessage | None = None
     report_age_ms: int = 0
@@ -165,16 +167,26 @@ def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple
     pool = failed_pool_filter(request.pool, node.pool, request.disk_bytes)
     if pool and pool[0] != "pool-full":  # that filter comes after the one for memory
         return pool
-    free = node.memory_bytes - node.reserve_bytes - node.provisioned_bytes - node.idle_huge_bytes
-    if request.memory_bytes > free and node.id not in request.in_huge_pages:
-        return "memory-short", PlacementMessage(
-            "memory", {"free": format_size(max(free, 0)), "asked": format_size(request.memory_bytes)}
-        )
+    if node.id not in request.in_huge_pages and (shortage := _memory_shortage(request, node)):
+        return "memory-short", shortage
     if pool:
         return pool
     if conflict := group_conflict(request.group, node.group_members, required=request.required):
         return "group-apart", conflict
     return "", None
+
+
+def _memory_shortage(request: PlacementRequest, node: Candidate) -> PlacementMessage | None:
+    """Return why a node lacks the memory for a VM, or None. The reserve is named if the VM would fit without it."""
+    unused = node.memory_bytes - node.reserve_bytes - node.provisioned_bytes - node.idle_huge_bytes
+    reserved = node.failover_bytes if request.reserved is None else request.reserved.get(node.id, 0)
+    if request.memory_bytes <= unused - reserved:
+        return None
+    asked = format_size(request.memory_bytes)
+    if request.memory_bytes > unused:
+        return PlacementMessage("memory", {"free": format_size(max(unused, 0)), "asked": asked})
+    free = format_size(max(unused - reserved, 0))
+    return PlacementMessage("memory-reserved", {"free": free, "reserved": format_size(reserved), "asked": asked})
 
 
 def group_conflict(group: str, members: GroupMembers, *, required: bool) -> PlacementMessage | None:

@@ -29,7 +29,8 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The VM to place. ``node`` is the id of the only allowed node, or empty. ``required``: the VM must not share a
     node with others of ``group``. ``leaves`` is the id of the node that it moves away from, or empty.
     ``excluded`` has the nodes that lack something else, each with a code of ``FILTERS`` and the reason. The
-    nodes ``in_huge_pages`` have its memory in huge pages."""
+    nodes ``in_huge_pages`` have its memory in huge pages. ``reserved`` has the memory for failovers that the VM may
+    not use, by node; None stands for the whole reserve of each."""
 
     memory_bytes: int
     disk_bytes: int
@@ -41,6 +42,7 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     leaves: str = ""
     excluded: dict[str, tuple[str, PlacementMessage]] = {}
     in_huge_pages: frozenset[str] = frozenset()
+    reserved: dict[str, int] | None = None
 
 
 class CandidateResult(msgspec.Struct, frozen=True):

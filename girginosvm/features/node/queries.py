@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.node import records
 from girginosvm.features.node.processors import host_level, host_processor, level_name
+from girginosvm.features.node.reserved_memory import RESERVED_SQL
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
 from girginosvm.features.node.service import UNRESPONSIVE_SQL, stale_nodes
 from girginosvm.features.timestamps import rfc3339
@@ -22,6 +23,7 @@ from girginosvm.state.reader import Reader
 
 _SQL: Final = f"""
 SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_bytes, ifnull(load.vcpus, 0) AS vcpus,
+  ifnull((SELECT bytes FROM ({RESERVED_SQL}) kept WHERE kept.node = node.id), 0) AS failover_bytes,
   ifnull(node_domain.domain, '') AS domain, ifnull(said.release, '') AS release, ifnull(said.level, 0) AS level, CASE
     WHEN {UNRESPONSIVE_SQL} OR node.id IN (SELECT value FROM json_each(?)) THEN 'silent'
     ELSE ifnull((SELECT CASE holder WHEN 'person' THEN 'cordoned' WHEN 'drain' THEN 'draining' ELSE holder END
@@ -57,6 +59,7 @@ class _ListedNode(records.Node, frozen=True, kw_only=True):
     vms: int
     vcpus: int
     used_bytes: int
+    failover_bytes: int
     release: str
     level: int
 
@@ -89,6 +92,7 @@ def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcesso
         memory_mb=row.memory_bytes // MIB,
         memory_used_mb=row.used_bytes // MIB,
         memory_reserve_mb=row.reserve_bytes // MIB,
+        memory_failover_mb=row.failover_bytes // MIB,
         vcpus=row.vcpus,
         vms=row.vms,
         kernel=row.kernel,

@@ -20,7 +20,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     Only a ready node gets new VMs. ``heard``: the data is current; false: it is the last known state, from ``seen_at``.
     ``seen_at``: the last report; nodes report after a change, and once a minute in a cluster with several nodes.
     ``level``: the highest feature level that its ``release`` supports; 0 before its first report.
-    ``cpu_level``: x86-64-v1 to x86-64-v4, for guests with the host's processor."""
+    ``cpu_level``: x86-64-v1 to x86-64-v4, for guests with the host's processor. ``memory_reserve_mb`` is kept for the
+    host, and ``memory_failover_mb`` for the VMs that it would take over."""
 
     id: str
     name: str
@@ -35,6 +36,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     memory_mb: int
     memory_used_mb: int
     memory_reserve_mb: int
+    memory_failover_mb: int = 0
     vcpus: int
     vms: int
     kernel: str

@@ -31,6 +31,7 @@ from girginosvm.features.node.placement import (
 )
 from girginosvm.features.node.placement_types import GroupMembers, PlacementRequest, PlacementResult, PoolSpace
 from girginosvm.features.node.records import Cordon, Node, find_node
+from girginosvm.features.node.reserved_memory import RESERVE_HINT, reserved_by_node
 from girginosvm.features.operation import service as operations
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader
@@ -323,7 +324,7 @@ def _candidates(
         "LEFT JOIN node_load load ON load.node = node.id LEFT JOIN node_domain ON node_domain.node = node.id "
         "LEFT JOIN node_away ON node_away.node = node.id ORDER BY node.id",
     )
-    no_members, idle_huge = GroupMembers(), idle_huge_bytes(db)
+    no_members, idle_huge, reserved = GroupMembers(), idle_huge_bytes(db), reserved_by_node(db)
     return tuple(
         Candidate(
             id=row.id,
@@ -333,6 +334,7 @@ def _candidates(
             reserve_bytes=row.reserve_bytes,
             provisioned_bytes=row.booked_bytes,
             idle_huge_bytes=idle_huge.get(row.id, 0),
+            failover_bytes=reserved.get(row.id, 0),
             firmwares=_TEXT_LIST.decode(row.firmwares),
             unschedulable=unschedulable.get(row.id),
             unreachable_ms=-1
@@ -361,6 +363,8 @@ def _placement_error(result: PlacementResult) -> Problem:
             return Unavailable("pool-unknown", detail, retry_after_s=2)
         case "pool-faulty":
             return HostError("pool-faulty", detail)
+        case "memory-short" if any(candidate.message_code == "memory-reserved" for candidate in candidates):
+            return ResourceExhausted(code, detail, hint=RESERVE_HINT)
         case "memory-short" | "numa-node-full" | "pool-full":
             return ResourceExhausted(code, detail)
         case "cpu-incompatible" if any(candidate.message_code == "cpu-unknown" for candidate in candidates):

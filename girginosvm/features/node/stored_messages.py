@@ -51,6 +51,7 @@ STORED_MESSAGES: Final = {
     "pool-unknown": "has not shown pool {pool} yet",
     "pool-faulty": "cannot use pool {pool}: {why}",
     "memory": "has {free} of memory free, {asked} asked",
+    "memory-reserved": "has too little memory: {free} free beside {reserved} reserved for failovers, {asked} requested",
     "pool-full": "has pool {pool} with {left} left above its reserve of {reserve}, {asked} asked",
     "group": "has {names} of the anti-affinity group {group}",
     "group-more": "has {names} and {more} more of the anti-affinity group {group}",

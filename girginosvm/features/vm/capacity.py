@@ -7,6 +7,7 @@ from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import idle_huge_bytes
+from girginosvm.features.node.reserved_memory import RESERVE_HINT, reserved_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import VmSize
 from girginosvm.features.vm.records import Vm
@@ -65,6 +66,16 @@ def require_capacity(tx: Tx, vm: Vm, *, memory_bytes: int, firmware: str) -> Non
         )
         hint = phrase("move the VM to another node first: girginosvm vm migrate {vm}", vm=vm.name)
         raise ResourceExhausted("memory-short", detail, hint=hint)
+    reserved = reserved_bytes(tx, vm.node)
+    if memory_bytes > max(0, free_bytes - reserved):
+        detail = phrase(
+            "node {node} has {free} of free memory beside {reserved} reserved for failovers, not {asked}",
+            node=node.name,
+            free=format_size(max(0, free_bytes - reserved)),
+            reserved=format_size(reserved),
+            asked=format_size(memory_bytes),
+        )
+        raise ResourceExhausted("memory-short", detail, hint=RESERVE_HINT)
     if firmware and node.firmwares not in ("", "[]") and firmware not in node.firmwares:
         raise Conflict(
             "firmware-missing",

@@ -24,6 +24,7 @@ LEFT_OUT = {
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},
     "it changes no VM, only where a new one is placed or which address it gets": {
         "SetDomain",
+        "SetReserve",
         "ReserveAddress",
         "ReleaseAddress",
     },

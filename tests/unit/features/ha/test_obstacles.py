@@ -10,6 +10,7 @@ from girginosvm.features.hardware.interfaces import AddInterface
 from girginosvm.features.network.commands import AddNetwork, ReportNetwork
 from girginosvm.features.node.commands import BeginMaintenance, CordonNode, ReportReachability, UncordonNode
 from girginosvm.features.node.placement import FILTERS
+from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.vm_plan.commands import AddPlan
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.node_records import add_node, add_pool, create_vm
@@ -39,6 +40,7 @@ def break_pool(engine):
 
 
 def take_memory(engine):
+    engine.run(SetReserve(scope="none"))
     create_vm(engine, "big", node=SECOND, memory_mb=16_000)
 
 

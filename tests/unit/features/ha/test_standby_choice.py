@@ -65,3 +65,8 @@ def test_firmware_that_the_standby_node_lacks_is_refused(engine):
     add_node(engine, SECOND, firmwares=("bios",))
     with pytest.raises(Problem, match=f"node {SECOND} has no UEFI firmware"):
         engine.run(ChangeVm(vm=vm, firmware="uefi"))
+
+
+def test_standby_nodes_are_spread_also_if_one_has_much_more_memory(engine):
+    add_node(engine, THIRD, memory_gb=256)
+    assert [choose(engine, name) for name in "abcd"] == [THIRD, SECOND, THIRD, SECOND]

@@ -50,7 +50,7 @@ def _best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
     So the VMs of one host start on several nodes at once, and each of those has to reserve little.
     """
     domains = tx.mapping("SELECT node, domain FROM node_domain ORDER BY node")
-    unused = tx.mapping(f"{reserve.UNUSED_SQL} ORDER BY id")
+    unused = reserve.unused_memory(tx)
     taken = reserve.taken_over(tx, vm.node, "domain")
     members = group_members_by_node(tx, vm.project, vm.anti_affinity, with_copies=True)
 

@@ -24,7 +24,6 @@ from girginosvm.state.tx import Tx
 
 Scope = Literal["node", "domain", "none"]
 SCOPE_HELP: Final = "Keep memory free for the failure of any one node, of any one failure domain, or for none."
-# The memory of each node that no VM has. The reserve is a part of it.
 UNUSED_SQL: Final = f"""SELECT id AS node, node.memory_bytes - reserve_bytes - ifnull(load.memory_bytes, 0)
     - ifnull(idle.bytes, 0) AS bytes
   FROM node LEFT JOIN node_load load ON load.node = id LEFT JOIN ({IDLE_HUGE_PAGES}) idle ON idle.node = id"""
@@ -45,6 +44,11 @@ def set_scope(tx: Tx, scope: Scope) -> None:
     """Set the kind of failure for which memory is reserved. Nodes that lack this memory keep their VMs."""
     if tx.execute("UPDATE reserve_policy SET scope = ?1, inherited = 0 WHERE scope <> ?1 OR inherited", (scope,)):
         tx.event("cluster.reserve-set", "cluster", "", event_text(f"cluster.reserve-set.{scope}"))
+
+
+def unused_memory(db: Database) -> dict[str, int]:
+    """Return the bytes of memory that no VM has, by node. The reserve is a part of them."""
+    return db.mapping(f"{UNUSED_SQL} ORDER BY id")
 
 
 def taken_over(db: Database, node: str, scope: Scope) -> dict[str, int]:
@@ -99,7 +103,7 @@ def keeping_reserve(tx: Tx, vm: str) -> Iterator[None]:
         needed_bytes = after.get(standby, 0)
         if needed_bytes <= before.get(standby, 0):
             continue
-        unused_bytes = tx.value(f"SELECT bytes FROM ({UNUSED_SQL}) WHERE node = ?", (standby,)) or 0
+        unused_bytes = unused_memory(tx).get(standby, 0)
         if needed_bytes > unused_bytes:
             detail = phrase(
                 "standby node {node} would have to reserve {needed} of memory for a failover, and has {free}",

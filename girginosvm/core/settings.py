@@ -15,7 +15,7 @@ import msgspec
 from girginosvm.core.errors import FieldError, Invalid
 from girginosvm.core.logger import Level
 from girginosvm.core.parsing import text
-from girginosvm.core.parsing.units import MIB, parse_duration_s, parse_size, parse_whole_number
+from girginosvm.core.parsing.units import MIB, parse_dead_after_ms, parse_duration_s, parse_size, parse_whole_number
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65_535)]
 Days = Annotated[int, msgspec.Meta(ge=0, le=36_500)]
@@ -76,6 +76,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # High availability. A value that is changed on one node becomes the cluster's (``features/ha/policy.py``).
     ha_vm_live: bool = False
     stale_after: Annotated[int, msgspec.Meta(ge=10, le=3600)] = 20
+    ha_dead_after: str = ""  # such as 800ms, or off; empty: the default of the cluster
     ha_flap_threshold: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 3
     ha_flap_cooldown: Annotated[int, msgspec.Meta(ge=1, le=30 * 86_400)] = 3600
     ha_global_max_per_min: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 10
@@ -247,6 +248,8 @@ def _convert(name: str, value: Any) -> Any:
         expected, converted = "an IP address such as 192.0.2.1", _to_address(value)
     elif name == "bind":
         expected, converted = "an IP address of this host, or 0.0.0.0 for all addresses", _to_address_or_name(value)
+    elif name == "ha_dead_after":
+        expected, converted = "a duration from 500ms to 1h with its unit, or off", _to_dead_after(value)
     elif name == "uplink":
         is_name = isinstance(value, str) and _CARD_NAME.fullmatch(value.strip())
         expected, converted = "the name of a network card, such as eth0", value.strip() if is_name else None
@@ -269,6 +272,16 @@ def _to_int(name: str, value: Any) -> int | None:
     if isinstance(value, float) and value.is_integer():
         return int(value)
     return value if isinstance(value, int) and not isinstance(value, bool) else None
+
+
+def _to_dead_after(value: Any) -> str | None:
+    duration = str(value).strip()
+    try:
+        if duration:
+            parse_dead_after_ms(duration)
+    except ValueError:
+        return None
+    return duration
 
 
 def _to_address(value: Any) -> str | None:

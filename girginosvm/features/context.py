@@ -12,6 +12,7 @@ from girginosvm.core.clock import Clock, LogClock
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_paths import path_on_host
+from girginosvm.core.host.probes import Probes
 from girginosvm.core.logger import Logger
 from girginosvm.core.peers import NoPeers, Peers
 from girginosvm.core.settings import Settings
@@ -65,6 +66,7 @@ class NodeContext:
         reconciler_errors: Callable[[], list[str]] = list,
         is_fully_connected: Callable[[], Awaitable[bool]] = _always,
         silence_at_leader_ms: Callable[[str], Awaitable[int]] = _no_silence,
+        open_probes: Callable[[], Probes] | None = None,
     ) -> None:
         self.node = node
         self.node_name = node_name
@@ -98,6 +100,8 @@ class NodeContext:
         self.is_fully_connected = is_fully_connected
         # Returns for how long the leader has had no message from a node; 0 if no leader answers.
         self.silence_at_leader_ms = silence_at_leader_ms
+        # Returns a sender of probes to other nodes. Without it, the fast rule never applies.
+        self.open_probes = open_probes
         # The nodes that have failed by the fast rule, with the ms of their silence. ``liveness`` keeps it current.
         self.silent_nodes: dict[str, int] = {}
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.

@@ -139,6 +139,15 @@ class ClusterNode:
 
         await await_result(request_read)
 
+    async def silence_at_leader_ms(self, member: str) -> int:
+        """Return for how long the leader has had no message from a member; 0 if no leader answers in time."""
+
+        def ask(callback: ResultCallback) -> None:
+            deferred_callback = self._defer_callback(callback)
+            self._run_in_step(lambda: self.node.ask_silence(member, lambda ms: deferred_callback(b"%d" % ms)))
+
+        return int(await await_result(ask))
+
     def transfer_leadership(self, peer: str) -> None:
         """If this node leads, transfer leadership to a peer. `status` shows whether that succeeded."""
         self._run_in_step(partial(self.node.transfer_leadership, peer))

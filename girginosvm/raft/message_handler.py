@@ -93,6 +93,10 @@ class MessageHandler:
                 parts.read_requests.on_request(core, parts.log, peer, nonce)
             case messages.ReadIndexResponse(nonce, index) if peer == core.leader:
                 parts.read_requests.on_read_index(nonce, index)
+            case messages.SilenceRequest():
+                parts.silence_requests.on_request(peer, frame.body)
+            case messages.SilenceResponse() if peer == core.leader:
+                parts.silence_requests.on_response(frame.body)
             case messages.MemberList():
                 if not core.is_leader:
                     parts.peers.on_member_list(peer, frame.body)
@@ -152,7 +156,7 @@ class MessageHandler:
                 parts.log_clock.on_vote(term, peer, log_time_ms)
             case AppendEntries():
                 parts.election.on_leader_message(now_ms)
-                parts.peer_activity.on_leader_contact(now_ms)
+                parts.peer_activity.on_leader_contact(now_ms, peer)
             case AppendResponse(success=True) if parts.outbox.must_hold_back(peer, parts.core.commit_index):
                 # The core believes that it has sent the entries which the outbox withholds.
                 body = msgspec.structs.replace(body, reset=True)

@@ -218,6 +218,23 @@ class Declined(WireStruct, frozen=True, tag=20):
     message: Number  # number (`tag`) of the message that asked
 
 
+class SilenceRequest(WireStruct, frozen=True, tag=21):
+    """Asks the leader for how long it has had no message from a member.
+
+    Sent at every feature level. A release that does not know it ignores it, which counts as no silence.
+    """
+
+    nonce: Nonce
+    member: Name
+
+
+class SilenceResponse(WireStruct, frozen=True, tag=22):
+    """The answer to `SilenceRequest`."""
+
+    nonce: Nonce
+    silent_ms: Number
+
+
 Message = (
     AppendEntries
     | AppendResponse
@@ -239,6 +256,8 @@ Message = (
     | SnapshotRequest
     | MemberList
     | Declined
+    | SilenceRequest
+    | SilenceResponse
 )
 
 

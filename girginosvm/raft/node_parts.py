@@ -21,6 +21,7 @@ from girginosvm.raft.consensus.leader import LeaderState
 from girginosvm.raft.consensus.message_filter import DeferredAcks
 from girginosvm.raft.consensus.proposals import ProposalQueue
 from girginosvm.raft.consensus.read_index import ReadRequests
+from girginosvm.raft.consensus.silence_requests import SilenceRequests
 from girginosvm.raft.core_holder import CoreHolder
 from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_writer import FlushProgress, JournalWriter
@@ -100,6 +101,7 @@ class NodeParts:
         self.peers = Peers(self.log, network, self.send, member=start.member, initial_conf=start.conf_state)
         self.outbox = Outbox(self.log, network, clock, self.peers.connected)
         self.read_requests = ReadRequests(start.member, self.proposals.boot_id)
+        self.silence_requests = SilenceRequests(start.member, self.proposals.boot_id)
         self.leader_state = LeaderState(network.disconnect, command_reject_reason)
         self.deferred_acks = DeferredAcks()
         self.core_holder = CoreHolder(self.log, self.peers, self._create_core)

@@ -14,6 +14,7 @@ An entry is applied, and its callers get their results, when it is committed and
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 from girginosvm.core.clock import Clock, RandomSource
@@ -28,6 +29,7 @@ from girginosvm.raft.conf_state import ConfState
 from girginosvm.raft.consensus.core import RaftCore, Timeouts
 from girginosvm.raft.consensus.proposals import Proposal, ResultCallback
 from girginosvm.raft.consensus.read_index import ReadCallback
+from girginosvm.raft.consensus.silence_requests import SilenceCallback
 from girginosvm.raft.leadership import Leadership
 from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_writer import JournalWriter
@@ -124,6 +126,13 @@ class RawNode:
             )
         else:
             self._parts.read_requests.add(callback, self._parts.clock.monotonic_ms() + READ_TIMEOUT_MS)
+
+    def ask_silence(self, member: str, callback: SilenceCallback) -> None:
+        """Call `callback` with the ms since the leader's last message from a member; 0 if no leader answers."""
+        if self.stop_reason:
+            callback(0)
+        else:
+            self._parts.silence_requests.add(member, callback, self._parts.clock.monotonic_ms())
 
     def propose_conf_change(self, change: ConfChange, callback: ResultCallback) -> None:
         """As leader: change the members. `callback` gets b"" once the change is committed, or a problem."""
@@ -260,6 +269,7 @@ class RawNode:
         problem = Unavailable("halted", phrase("this node has stopped: {reason}", reason=reason))
         parts.proposals.fail_all(problem, reason)
         parts.read_requests.fail_all(problem)
+        parts.silence_requests.end_all()
 
     def _send_proposals(self, now_ms: int) -> None:
         """Send waiting proposals to the leader, or append them if this node leads."""
@@ -294,6 +304,8 @@ class RawNode:
             parts.core, parts.log, parts.peers.connected, now_ms, applied_index=self.applied_index
         )
         parts.send_all(outgoing)
+        silent_ms = partial(self.peer_activity.known_silence_ms, now_ms=now_ms)
+        parts.send_all(parts.silence_requests.tick(parts.core, parts.peers.connected, now_ms, silent_ms))
 
     def _update_peer_activity(self, now_ms: int) -> None:
         core = self.core

@@ -176,6 +176,10 @@ class SingleNode:
         """Return at once: every acknowledged write is applied on this node, the only voter."""
         self._check_not_halted()
 
+    async def silence_at_leader_ms(self, member: str) -> int:
+        """Return 0: there is no other member."""
+        return 0
+
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
         """Report applied entries to a subscriber. Returns the function that ends the subscription."""
         return self._subscribers.subscribe(subscriber)

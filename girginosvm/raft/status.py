@@ -98,6 +98,8 @@ class PeerActivity:
         self._lag_updated_ms = now_ms - LAG_UPDATE_MS
         self._last_message_ms: dict[str, int] = {}
         self._leader_contact_ms: int | None = None
+        self._last_leader = ""
+        self._predecessor_ms: dict[str, int] = {}  # when the last message of the leader before this one came
         self.lag: Mapping[str, int] = {}
 
     def on_message(self, peer: str, now_ms: int) -> None:
@@ -107,11 +109,12 @@ class PeerActivity:
     def on_become_leader(self, now_ms: int) -> None:
         """Measure silence from now on: before, the other members sent messages to the old leader only."""
         self._started_ms = now_ms
+        self._predecessor_ms = {peer: ms for peer, ms in self._last_message_ms.items() if peer == self._last_leader}
         self._last_message_ms.clear()
 
-    def on_leader_contact(self, now_ms: int) -> None:
-        """A message came from the leader of the current term, or this node is the leader."""
-        self._leader_contact_ms = now_ms
+    def on_leader_contact(self, now_ms: int, leader: str = "") -> None:
+        """A message came from `leader`, which leads in the current term, or this node is the leader."""
+        self._leader_contact_ms, self._last_leader = now_ms, leader
 
     def is_due(self, now_ms: int) -> bool:
         """`update_lag` should be called now."""
@@ -138,6 +141,10 @@ class PeerActivity:
         return {
             member: max(0, now_ms - self._last_message_ms.get(member, self._started_ms)) for member in sorted(members)
         }
+
+    def known_silence_ms(self, member: str, now_ms: int) -> int:
+        """As leader: the time since a member's last message. That of the leader before began before the election."""
+        return max(0, now_ms - self._last_message_ms.get(member, self._predecessor_ms.get(member, self._started_ms)))
 
 
 def compute_lag(match_indexes: Mapping[str, int], connected: Iterable[str], last_index: int) -> dict[str, int]:

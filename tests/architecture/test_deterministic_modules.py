@@ -24,6 +24,7 @@ SINGLE_NODE_FILES = (
     "handlers.py",
     "host_state.py",
     "local_pools.py",
+    "monitor.py",
     "readiness.py",
     "reconciler.py",
     "outcome.py",

@@ -162,6 +162,7 @@ REASONS = {
     "asyncio.create_subprocess_exec": "process.py: a program that only reports events",
     "process.stdout.readline": "process.py: a program that only reports events",
     "process.wait": "process.py: a program that only reports events",
+    "fast_failover_facts": "reads the database and probes other nodes, and changes nothing",
     "shutdown_facts": ASKS_SYSTEMD,
     "systemd_units.is_active": ASKS_SYSTEMD,
     "systemd_units.is_enabled": ASKS_SYSTEMD,

@@ -7,6 +7,7 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 
 from girginosvm.core.host.network_types import VXLAN_PORT
+from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.core.settings import Settings
 from girginosvm.features.center.commands import PromoteCenter
 from girginosvm.features.replica.service import PORTS as REPLICATION_PORTS
@@ -16,7 +17,7 @@ ROOT = Path(__file__).parents[2]
 DEFAULTS = Settings()
 CENTER_PORT = int(PromoteCenter(public_url="https://center.example.net").bind.rpartition(":")[2])
 TCP_PORTS = {DEFAULTS.acme_port, DEFAULTS.raft_port, DEFAULTS.port, CENTER_PORT}
-PORTS = {"tcp": {*TCP_PORTS, *REPLICATION_PORTS, *MIGRATION_PORTS}, "udp": {DEFAULTS.raft_port, VXLAN_PORT}}
+PORTS = {"tcp": {*TCP_PORTS, *REPLICATION_PORTS, *MIGRATION_PORTS, PROBE_PORT}, "udp": {DEFAULTS.raft_port, VXLAN_PORT}}
 
 
 def numbers(*texts: str) -> set[int]:
@@ -51,3 +52,7 @@ def test_architecture_page_lists_all_ports() -> None:
     rows = port_table("architecture.md")
     assert numbers(*(ports for ports, _ in rows)) == PORTS["tcp"] | PORTS["udp"]
     assert numbers(*(ports for ports, use in rows if "UDP" in use)) == PORTS["udp"]
+
+
+def test_nothing_listens_on_the_port_of_probes() -> None:
+    assert PROBE_PORT not in {*TCP_PORTS, *REPLICATION_PORTS, *MIGRATION_PORTS}

@@ -84,6 +84,7 @@ MESSAGES: Final = {
     "ha.uefi-upgrade": "{standby} gets the VM's UEFI variables only when all nodes are upgraded",
     "ha.uefi-postponed": "{standby} lacks the latest UEFI variables for up to a minute: the guest changes them often",
     "ha.uefi-outdated": "{standby} may lack the VM's latest UEFI variables: {why}",
+    "ha.network-gap": "a failover waits for {dead_after_ms} ms, because node {name} did not answer for {gap_ms} ms",
     "ha.no-migration": "the processor of {standby} allows no live migration of this guest",
     "ha.same-domain": "its standby node {standby} is in the same failure domain, {domain}",
     "ha.no-quorum": "the cluster would have no quorum, so no VM is taken over",

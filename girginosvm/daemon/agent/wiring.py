@@ -52,6 +52,8 @@ from girginosvm.http.backend import Result
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import PeerClient
 from girginosvm.hypervisor.drivers import Host
+from girginosvm.hypervisor.fake.probes import FakeProbes
+from girginosvm.hypervisor.tcp_probes import TcpProbes
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state.reader import ReaderPool, Viewpoint
 
@@ -174,6 +176,8 @@ def _build_context(
         check_ownership=ownership.block_reason,
         reconciler_errors=base.controllers.current_errors,
         is_fully_connected=partial(is_fully_connected, raft_client.status),
+        silence_at_leader_ms=raft_client.silence_at_leader_ms,
+        open_probes=partial(FakeProbes, identity.member) if base.config.fake_host else TcpProbes,
     )
 
 

@@ -31,6 +31,7 @@ from girginosvm.daemon.diagnostics.local_facts import (
     kernel_table_facts,
     shutdown_facts,
 )
+from girginosvm.daemon.diagnostics.probe_facts import fast_failover_facts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import checks, facts, requests
 from girginosvm.features.diagnostics.facts import Facts
@@ -152,6 +153,7 @@ class Doctor:
             pools=tables.pools,
             replication=await self._check_replication(tables.replication),
             failover=tables.failover,
+            fast_failover=await fast_failover_facts(self._context),
             failed_networks=tables.failed_networks,
             networks_without_dns=tables.networks_without_dns,
             oversized_firewalls=tables.oversized_firewalls,

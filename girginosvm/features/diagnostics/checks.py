@@ -8,6 +8,7 @@ from typing import Final
 from girginosvm.features.diagnostics import cluster_checks as cluster
 from girginosvm.features.diagnostics import node_checks as node
 from girginosvm.features.diagnostics.facts import Facts
+from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.responses import Check, State
 
 CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
@@ -29,6 +30,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_pools,
     node.check_replication,
     cluster.check_failover,
+    check_probes,
     node.check_networks,
     node.check_kernel_tables,
     node.check_images,

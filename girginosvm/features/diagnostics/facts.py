@@ -164,6 +164,18 @@ class Failover(msgspec.Struct, frozen=True):
     hosted_by: str = ""
 
 
+class FastFailover(msgspec.Struct, frozen=True, kw_only=True):
+    """The silence after which a host counts as failed (0: off), and what may make it wrong for this host."""
+
+    dead_after_ms: int
+    is_default: bool = False
+    is_off_since_upgrade: bool = False
+    gap: tuple[str, int] | None = None  # the node and the ms of the gap that has made it longer
+    silent_nodes: tuple[str, ...] = ()  # online, but without an answer to the probes of this node
+    lacp_bonds: tuple[str, ...] = ()
+    is_virtual: bool = False
+
+
 class OrphanDomain(msgspec.Struct, frozen=True):
     """A libvirt domain of the cluster on a host where it should not be."""
 
@@ -199,6 +211,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     pools: tuple[PoolReport, ...] = ()
     replication: Replication | None = None  # None: this node has no replicated disks
     failover: Failover | None = None  # None: the cluster has no replicated disks
+    fast_failover: FastFailover | None = None  # None: failover is off
     failed_networks: tuple[Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries

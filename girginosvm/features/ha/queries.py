@@ -26,6 +26,7 @@ from girginosvm.features.ha.facts import (
 )
 from girginosvm.features.ha.records import StoredDecision, WatchedVm
 from girginosvm.features.ha.timing import expected_times
+from girginosvm.features.liveness.service import gap_warnings
 from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
@@ -94,6 +95,7 @@ def all_protections(reader: Reader) -> list[responses.Protection]:
 def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protection]:
     policy, now_ms = load_policy(reader), reader.log_time_ms
     taken_first = cache(partial(memory_taken_first, reader))
+    gaps = gap_warnings(reader)
     items = []
     for row in rows:
         facts = load_facts(reader, row, now_ms, taken_bytes=taken_first(row.node, row.standby).get(row.id, 0))
@@ -105,6 +107,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
             *degraded,
             *uefi.standby_warnings(reader, row.id, row.standby_name),
             *_migration_warnings(reader, row),
+            *gaps,
             *_domain_warnings(reader, row),
         ]
         times = None if reasons else expected_times(reader, row.id)

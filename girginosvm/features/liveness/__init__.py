@@ -1,16 +1,24 @@
 """Finds failed hosts within a second, by probes that their kernels answer."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.liveness import commands, schema
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.liveness.reconciler import LivenessReconciler  # only the agent needs it
+
+    return (LivenessReconciler(context),)
+
 
 MANIFEST: Final = Feature(
     name="liveness",
     actions=(commands.ReportDeadAfter, commands.ReportNetworkGap, commands.ForgetNetworkGaps),
     schema=schema.CHANGES,
     holdings=(Holding("liveness_node_setting", node=Delete()), Holding("network_gap", node=Delete())),
+    reconcilers=_reconcilers,
     event_messages={
         "cluster.dead-after-set": "a host now counts as failed after {dead_after_ms} ms without an answer",
         "cluster.dead-after-off": "fast failover was switched off",

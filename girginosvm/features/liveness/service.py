@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.errors import Invalid, field_error
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replica.failover_policy import chosen_dead_after_ms, dead_after_ms, load_policy
 from girginosvm.state.records import Database, Record
@@ -31,6 +31,17 @@ def deciding_gap(db: Database) -> NetworkGap | None:
         "SELECT ifnull(node.name, gap.node) AS name, gap_ms, gap.at_ms FROM network_gap gap "
         "LEFT JOIN node ON node.id = gap.node ORDER BY gap_ms DESC LIMIT 1",
     )
+
+
+def gap_warnings(db: Database) -> list[Message]:
+    """Return the warning that a failover takes longer because of a gap, if it does."""
+    gap = deciding_gap(db)
+    return [message("ha.network-gap", name=gap.name, gap_ms=gap.gap_ms, dead_after_ms=dead_after_ms(db))] if gap else []
+
+
+def is_default(db: Database) -> bool:
+    """Whether nobody has chosen a time."""
+    return bool(db.value("SELECT dead_after_ms IS NULL FROM liveness_policy WHERE id = 1"))
 
 
 def is_off_since_upgrade(db: Database) -> bool:

@@ -10,10 +10,14 @@ from typing import Final
 
 from girginosvm.core.host.connection_types import TrackingSpec
 from girginosvm.core.host.network_types import VXLAN_PORT
+from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.hypervisor.conntrack.masquerading import FIRST_PORT, LAST_PORT
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
 _DRBD_PORTS: Final = "7789-7988"
+# The flags tell probes from a connection of this host that has got their port as its own.
+_PROBE: Final = f"tcp dport {PROBE_PORT} tcp flags & (syn | ack) == syn"
+_PROBE_ANSWER: Final = f"tcp sport {PROBE_PORT} tcp flags & rst == rst"
 # The source port of the packet that an ICMP error is about. Path MTU discovery needs these errors, and a firewall of
 # the host would drop them as invalid.
 _TOO_LARGE: Final = {
@@ -37,6 +41,7 @@ def inet_definitions(spec: TrackingSpec) -> str:
     if nodes := _nodes(spec):
         to_node = f"{own} {family} daddr {nodes}"
         leaving += [f"{to_node} tcp sport {_DRBD_PORTS} notrack", f"{to_node} udp dport {VXLAN_PORT} notrack"]
+        leaving.append(f"{to_node} {_PROBE_ANSWER} notrack")
     redirected = f"ct status dnat {family} daddr {spec.address} tcp dport {ports} add @redirected {{ tcp dport }}"
     return (
         f"{text}  set redirected {{ type inet_service; flags dynamic; size 16; }}\n"
@@ -58,7 +63,7 @@ def _arriving_rules(spec: TrackingSpec) -> list[str]:
     family, ports = _family(spec), _tcp_ports(spec)
     matches = [f"tcp dport {ports}", f"udp dport {spec.raft_port}", f"{_TOO_LARGE[family]} {ports}"]
     if nodes := _nodes(spec):
-        between_nodes = (f"tcp dport {_DRBD_PORTS}", f"udp dport {VXLAN_PORT}")
+        between_nodes = (f"tcp dport {_DRBD_PORTS}", f"udp dport {VXLAN_PORT}", _PROBE)
         matches += [f"{family} saddr {nodes} {match}" for match in between_nodes]
         matches.append(f"{_TOO_LARGE[family]} {_DRBD_PORTS}")
     return [f"{family} daddr {spec.address} {match} notrack" for match in matches]

@@ -25,12 +25,13 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.system.child_process import exit_with_parent
 from girginosvm.core.system.tls_without_expiry import ignore_expiry
 from girginosvm.hypervisor import selinux
 
-PORTS: Final = range(49152, 49216)
+PORTS: Final = range(49152, PROBE_PORT)
 LIBVIRT_SOCKET: Final = "libvirt"  # the name of the connection that controls the target's libvirt
 LOG_SOCKET: Final = "log"  # the connection between both agents that carries the serial console log
 SNAPSHOTS_SOCKET: Final = "snapshots"  # likewise

@@ -16,7 +16,7 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.core.backoff import retry_delay_s
-from girginosvm.core.errors import Conflict, Invalid, OutcomeUnknown, Unavailable, problem_from_body
+from girginosvm.core.errors import Conflict, Invalid, OutcomeUnknown, Problem, Unavailable, problem_from_body
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.log_entries import ConfChange
 from girginosvm.core.logger import Logger
@@ -27,6 +27,7 @@ from girginosvm.raft.ipc.protocol import (
     MAX_FRAME_BYTES,
     ClientMessage,
     FrameProtocol,
+    GetSilence,
     GetStatus,
     Hello,
     Propose,
@@ -174,6 +175,13 @@ class RaftClient:
         Raises `Unavailable` if no leader confirms it in time.
         """
         await self._request(ReadBarrier, 5.0)
+
+    async def silence_at_leader_ms(self, member: str) -> int:
+        """Return for how long the leader has had no message from a member; 0 if there is no answer."""
+        try:
+            return int((await self._request(lambda request_id: GetSilence(request_id, member), 1.0)).result)
+        except Problem:
+            return 0
 
     async def restart(self, mode: Literal["open", "again"], address: str = "") -> None:
         """Ask the raft process to start again (see `Restart`). It answers before it does."""

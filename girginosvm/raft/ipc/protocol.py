@@ -69,6 +69,13 @@ class ReadBarrier(msgspec.Struct, frozen=True, tag="barrier"):
     id: int
 
 
+class GetSilence(msgspec.Struct, frozen=True, tag="silence"):
+    """Asks for how long the leader has had no message from a member. The result is the ms in decimal digits."""
+
+    id: int
+    member: str
+
+
 class Restart(msgspec.Struct, frozen=True, tag="turn"):
     """Asks the raft process to start again, in one of these modes.
 
@@ -102,7 +109,9 @@ class ResyncEvent(msgspec.Struct, frozen=True, tag="anew"):
     """A snapshot has replaced entries: read everything again."""
 
 
-Request = Propose | GetStatus | ProposeConfChange | TransferLeadership | SetElectionRank | ReadBarrier | Restart
+Request = (
+    Propose | GetStatus | ProposeConfChange | TransferLeadership | SetElectionRank | ReadBarrier | GetSilence | Restart
+)
 ClientMessage = Hello | Request
 ServerMessage = Hello | Response | TablesChangedEvent | ResyncEvent
 _client_message_decoder: Final[msgspec.msgpack.Decoder[ClientMessage]] = msgspec.msgpack.Decoder(ClientMessage)

@@ -20,6 +20,7 @@ from girginosvm.raft.ipc.protocol import (
     HELLO_TIMEOUT_S,
     MAX_FRAME_BYTES,
     FrameProtocol,
+    GetSilence,
     GetStatus,
     Hello,
     Propose,
@@ -55,6 +56,8 @@ class RaftService(Protocol):
     def transfer_leadership(self, peer: str) -> None: ...
 
     async def read_barrier(self) -> None: ...
+
+    async def silence_at_leader_ms(self, member: str) -> int: ...
 
 
 class ServerHooks(msgspec.Struct, frozen=True):
@@ -179,6 +182,7 @@ class _ClientConnection(FrameProtocol):
         self.write(data)
 
     async def _serve(self, message: Request) -> None:
+        result = b""
         try:
             match message:
                 case ProposeConfChange(change=change):
@@ -189,6 +193,8 @@ class _ClientConnection(FrameProtocol):
                     self._hooks.set_election_rank(rank)
                 case ReadBarrier():
                     await self._raft.read_barrier()
+                case GetSilence(member=member):
+                    result = b"%d" % await self._raft.silence_at_leader_ms(member)
                 case Restart():
                     self._hooks.restart(message)
                 case GetStatus():
@@ -196,4 +202,4 @@ class _ClientConnection(FrameProtocol):
         except Problem as problem:
             self._respond(Response(message.id, error=problem.body()))
         else:
-            self._respond(Response(message.id, status=self._raft.status()))
+            self._respond(Response(message.id, result, status=self._raft.status()))

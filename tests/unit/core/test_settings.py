@@ -162,7 +162,7 @@ def other_value(name: str) -> str | int | bool:
     default = getattr(Settings(), name)
     if isinstance(default, int):
         return not default if isinstance(default, bool) else default + 1
-    texts = {"vds_disk_io": "native", "net_rx_queue_size": "256", "log_level": "debug"}
+    texts = {"ha_dead_after": "5s", "vds_disk_io": "native", "net_rx_queue_size": "256", "log_level": "debug"}
     return "192.0.2.1" if name in ("address", "bind") else texts.get(name, "eth1")
 
 

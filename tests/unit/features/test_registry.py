@@ -205,5 +205,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "pinning",
             "processor",
             "uefi",
+            "liveness",
         ],
     ]

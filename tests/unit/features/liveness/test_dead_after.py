@@ -9,13 +9,14 @@ from girginosvm.core.errors import Invalid, Problem
 from girginosvm.core.parsing.units import parse_dead_after_ms
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
 from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, ReportHaSettings
+from girginosvm.features.ha.queries import all_protections
 from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
 from girginosvm.features.liveness.service import GAP_MEMORY_MS, is_off_since_upgrade
 from girginosvm.features.node.commands import ReportRelease
 from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms
 from tests.support.feature_engine import NODE, Engine
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
-from tests.support.replica_records import create_members
+from tests.support.replica_records import create_members, protect, run_vm
 
 
 @pytest.fixture
@@ -151,3 +152,13 @@ def test_arm_says_what_a_gap_costs(cluster):
     notes = " ".join(result_notes("ha arm", cluster.run(ArmHa())))
     assert "network 6 s after the failure" in notes
     assert "cut off for 0.8 s has its VMs restarted" in notes
+
+
+def test_status_names_the_gap_that_delays_a_failover(cluster):
+    protect(cluster, run_vm(cluster, "web"))
+    report_gap(cluster, 400)
+    assert all_protections(cluster.reader)[0].detail == ""
+    report_gap(cluster, 2000)
+    (status,) = all_protections(cluster.reader)
+    assert status.state == "protected"
+    assert status.detail == "a failover waits for 4000 ms, because node first did not answer for 2000 ms"

@@ -165,6 +165,11 @@ class CommandLine:
             from girginosvm.cli import serial_console  # imports aiohttp
 
             return serial_console.run(invocation, client, self._console)
+        if command["name"] == "ha screenshot" and invocation.is_table:
+            from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
+
+            write_screenshot(remote.fetch(invocation, client, self._console)["png"], self._console)
+            return 0
         if command["kind"] == "stream":
             run = remote.print_stream if command["method"] == "GET" else remote.upload
             return run(invocation, client, self._console)

@@ -44,6 +44,7 @@ FEATURES: Final = (
     "failback",
     "ha_settings",
     "liveness",
+    "guest_probe",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

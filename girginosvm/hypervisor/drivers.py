@@ -31,7 +31,15 @@ from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
-from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
+from girginosvm.hypervisor.vm_drivers import (
+    Consoles,
+    Devices,
+    FirmwareStates,
+    GuestAgents,
+    GuestProbes,
+    Snapshots,
+    Usage,
+)
 
 FetchInto = Callable[[Path, int], Awaitable[None]]
 
@@ -349,6 +357,7 @@ class Host(Protocol):
     snapshots: Snapshots
     firmware: FirmwareStates
     guest_agents: GuestAgents
+    guest_probes: GuestProbes
     usage: Usage
 
     async def close(self) -> None:

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec
+from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
 from girginosvm.core.host.vm_types import Consistency, Counters, Definition, SnapshotFiles, SnapshotSpec
 
 
@@ -109,6 +110,26 @@ class GuestAgents(Protocol):
 
     async def set_password(self, vm: str, user: str, password: str) -> None:
         """Replace the password of a user."""
+        ...
+
+
+class GuestProbes(Protocol):
+    """Finds out whether guests work. A HostError says nothing about the guest: it could not be examined."""
+
+    async def exchange(self, interfaces: tuple[ProbedInterface, ...]) -> frozenset[str]:
+        """Return the VMs that have answered at their TCP port since the last call, and probe these interfaces again."""
+        ...
+
+    async def ask_agent(self, vm: str) -> bool:
+        """Return whether the guest agent answers within a short time."""
+        ...
+
+    async def activity(self, vm: str) -> GuestActivity:
+        """Return the counters of a running guest."""
+        ...
+
+    async def screenshot(self, vm: str) -> bytes:
+        """Return the screen of a guest as PNG."""
         ...
 
 

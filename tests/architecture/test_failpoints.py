@@ -17,6 +17,7 @@ DRIVER_FILES = (
     "hypervisor/drbd/",
     "hypervisor/fake/",
     "hypervisor/firmware/",
+    "hypervisor/guest_probe/",
     "hypervisor/lease/",
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",

@@ -22,6 +22,7 @@ import pytest
 from girginosvm.hypervisor import drivers
 from girginosvm.hypervisor.failpoints import failpoint_names
 from tests.integration.test_acme import ACME_FAILPOINTS
+from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
 from tests.integration.test_migration import MIGRATION_FAILPOINTS
@@ -82,6 +83,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *REAL_VOLUME,
         *REPLICA_FAILPOINTS,
         *FIRMWARE_FAILPOINTS,
+        *PROBE_FAILPOINTS,
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
         *JOIN_FAILPOINTS,

@@ -54,7 +54,7 @@ class FakeFailover:
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
         router.add_get("/v1/ha/summary", self.show_summary)
-        router.add_get("/v1/ha/{kind:vms|history}", self.list_rows)
+        router.add_get("/v1/ha/{kind:vms|history|probes}", self.list_rows)
         router.add_post("/v1/ha/{verb:arm|disarm}", self.switch)
         router.add_post("/v1/vms/{id}/ha/{verb:pause|resume|unflap|priority}", self.change_vm)
 
@@ -66,7 +66,9 @@ class FakeFailover:
 
     async def list_rows(self, request: web.Request) -> web.Response:
         is_history = request.match_info["kind"] == "history"
-        rows = self.cluster.rows["decisions" if is_history else "protections"]
+        rows = self.cluster.rows.get(
+            {"history": "decisions", "vms": "protections", "probes": "probes"}[request.match_info["kind"]], {}
+        )
         items = [rows[key] for key in sorted(rows, reverse=is_history)]
         start = int(request.query.get("cursor") or 0)
         end = start + int(request.query.get("limit", 50))

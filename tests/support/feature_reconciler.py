@@ -139,6 +139,9 @@ class _CollectingQueue(dict):
     async def ask_pool(self, path: str, question: Callable[[], Any]) -> Any:
         return await question()
 
+    def cancel(self, subject: str) -> None:
+        self.pop(subject, None)
+
     submit = keep_running = dict.__setitem__
 
 

@@ -64,6 +64,7 @@ from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
+from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_plans import record_plans
@@ -90,6 +91,7 @@ def record_log(engine: Engine) -> None:
         record_migrations,
         record_unmanaged_vms,
         record_vm_changes,
+        record_guest_probes,
         record_plans,
         record_processors,
         record_users,

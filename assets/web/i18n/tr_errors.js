@@ -484,6 +484,11 @@ export default {
   "{address} is not an IP address with port (examples: 192.0.2.1:1995, [2001:db8::1]:1995)": "{address} portlu bir IP adresi değil (örnekler: 192.0.2.1:1995, [2001:db8::1]:1995)",
   "on the node that joins, set address in girginosvm.toml": "katılan düğümde girginosvm.toml dosyasındaki address ayarını belirleyin",
   // features/metrics
+  "cannot probe a TCP port of VM {name}: it has no network interface": "{name} sanal makinesinin TCP portu yoklanamıyor: ağ arayüzü yok",
+  "cannot read the screenshot: node {name}, which has it, is unreachable": "ekran görüntüsü okunamıyor: görüntünün bulunduğu {name} düğümüne erişilemiyor",
+  "there is no screenshot of VM {name}: its node could not save one": "{name} sanal makinesinin ekran görüntüsü yok: düğümü görüntüyü kaydedemedi",
+  "there is no screenshot of VM {name}: its probe has never reset it": "{name} sanal makinesinin ekran görüntüsü yok: yoklama onu hiç sıfırlamadı",
+  "{probe} is no probe: use tcp:PORT with a port from 1 to 65535, agent or off": "{probe} geçerli bir yoklama değil: 1 ile 65535 arasında bir portla tcp:PORT, agent ya da off kullanın",
   "cannot read the load: node {name}, which measures it, is unreachable": "yük okunamıyor: ölçümü yapan {name} düğümüne erişilemiyor",
   // features/migration
   "cannot open the connection for a migration: {detail}": "taşıma bağlantısı açılamıyor: {detail}",

@@ -320,6 +320,7 @@ export default {
   "title.same-pool": "Diskler zaten bu depolama havuzunda",
   "title.schedule-invalid": "Zamanlama geçerli değil",
   "title.schedule-missing": "Zamanlama bulunamadı",
+  "title.screenshot-missing": "Ekran görüntüsü yok",
   "title.schema-changed": "Veritabanı bir geliştirme sürümünden",
   "title.schema-newer": "Veritabanı bu sürümden yeni",
   "title.seal-broken": "Gizli bir değerin şifresi çözülemiyor",

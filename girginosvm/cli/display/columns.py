@@ -48,7 +48,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "ha outages": ("kind", "name", "quorum", "vms_down", "vms_restarting", "vms_losing_standby"),
     "ha reserve list": ("node", "scope", "reserved_bytes", "reserved_for", "free_bytes", "missing_bytes"),
     "ha history": ("at", "vm", "action", "text"),
-    "ha flaps": ("vm", "node", "failovers", "held_until"),
+    "ha flaps": ("vm", "node", "failovers", "held_until", "resets", "resets_held_until"),
+    "ha probes": ("vm", "node", "probe", "state", "watchdog", "resets", "reset_at", "held_until"),
     "drbd status": ("vm", "node", "role", "disk", "connection", "synced_percent", "changed_bytes", "problem"),
     "user list": ("email", "role", "disabled", "must_change_password", "sessions", "created_at", "id"),
 }

@@ -99,6 +99,7 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     boots_iso: bool = False  # the firmware tries the drive before the disk
     secure_boot: bool = False
     tpm: bool = False
+    watchdog: bool = False
     tuning: Tuning | None = None  # with dedicated cores
     cpu_model: str = ""  # empty: that of the existing definition, else the host's processor
     machine_type: str = ""  # empty: that of the existing definition, else the newest
@@ -146,6 +147,7 @@ class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed
     nics: tuple[ObservedNic, ...] = ()
     persistent: bool = True
     agent_connected: bool = False
+    watchdog: bool = False
     processor: GuestProcessor | None = None  # of the guest; of the definition while it is off
 
 
@@ -180,7 +182,7 @@ class DiskCopySpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DomainEvent(msgspec.Struct, frozen=True):
-    """A domain has changed and must be observed again. ``detail`` is for the log only."""
+    """A domain has changed and must be observed again. ``detail`` names the change, such as ``rebooted``."""
 
     id: str
     detail: str

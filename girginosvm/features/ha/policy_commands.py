@@ -12,6 +12,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import parse_dead_after_ms
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.guest_probe import service as guest_probes
 from girginosvm.features.ha.facts import load_vm
 from girginosvm.features.ha.policy import change_policy, change_vm, load_node_policy
 from girginosvm.features.ha.responses import VmFailoverSettings
@@ -211,15 +212,20 @@ class ResumeFailover(Command, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/ha/unflap",
     cli="ha unflap",
     permission="ha.change",
-    summary="End the hold of a VM that has failed over too often",
+    summary="End the hold of a VM that has failed over or was reset too often",
     audit="end the hold of VM {vm}",
     response=VmFailoverSettings,
     levels=(2,),
 )
 class EndHold(Command, frozen=True, kw_only=True):
-    """Its earlier failovers no longer count. If its host is down, the VM is taken over now."""
+    """Its earlier failovers and resets no longer count. If its host is down, the VM is taken over now; if its guest
+    hangs, it is reset."""
 
     vm: VmRef
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
+        has_probe, row = guest_probes.end_hold(tx, self.vm), load_vm(tx, self.vm)
+        if has_probe and not row.replicated:
+            tx.event("vm.hold-ended", "vm", self.vm, event_text("vm.hold-ended", name=row.name))
+            return failover_settings(tx, self.vm)
         return change_replicated_vm(tx, self.vm, "vm.hold-ended", held_until_ms=0, counted_from_ms=tx.log_time_ms)

@@ -14,6 +14,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.guest_probe import service as guest_probes
 from girginosvm.features.ha import responses
 from girginosvm.features.ha.decision import FailoverFacts, decide, obstacles
 from girginosvm.features.ha.facts import (
@@ -41,7 +42,8 @@ from girginosvm.state.reader import Reader
 _REPLICATED: Final = f"{VMS_SQL} WHERE vm.id IN (SELECT vm FROM replica_set)"
 _FLAPPING: Final = (
     f"{_REPLICATED} AND (h.held_until_ms > ? OR EXISTS (SELECT 1 FROM ha_decision d WHERE d.vm = vm.id "
-    "AND action = 'failover' AND d.at_ms > max(?, ifnull(h.counted_from_ms, 0))))"
+    "AND action = 'failover' AND d.at_ms > max(?, ifnull(h.counted_from_ms, 0)))) "
+    f"OR vm.id IN ({guest_probes.FLAPPING_SQL})"
 )
 _VM_COLUMNS: Final = {"id": "id", "vm": "name", "node": "node_name", "standby": "standby_name", "priority": "priority"}
 _DECISIONS: Final = "SELECT *, printf('%010d', number) AS id FROM ha_decision"
@@ -133,6 +135,8 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
                 priority=row.priority,
                 failovers=recent_failovers(reader, row, now_ms),
                 held_until=_time(row.held_until_ms if facts.held else 0),
+                resets=guest_probes.recent_resets(reader, row.id),
+                resets_held_until=_time(guest_probes.resets_held_until_ms(reader, row.id)),
             )
         )
     return items
@@ -187,14 +191,15 @@ class ListProtections(ListQuery, frozen=True, kw_only=True):
     "GET /v1/admin/ha/vm/flaps",
     cli="ha flaps",
     permission="ha.read",
-    summary="List the VMs that have failed over in the last hour, or are on hold",
+    summary="List the VMs that have failed over or were reset in the last hour, or are on hold",
     response=responses.Protections,
 )
 class ListFlaps(ListQuery, frozen=True, kw_only=True):
-    """A VM that fails over too often is put on hold. `ha unflap` ends that."""
+    """A VM that fails over too often, or whose guest hangs too often, is put on hold. `ha unflap` ends that."""
 
     def fetch(self, reader: Reader) -> responses.Protections:
-        return _list_protections(reader, self, _FLAPPING, reader.log_time_ms, reader.log_time_ms - FLAP_WINDOW_MS)
+        times_ms = (reader.log_time_ms, reader.log_time_ms - FLAP_WINDOW_MS)
+        return _list_protections(reader, self, _FLAPPING, *times_ms, *times_ms)
 
 
 @action(

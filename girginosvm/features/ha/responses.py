@@ -23,6 +23,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     one, such as a processor that allows no live migration. ``detail`` has both. ``failovers``: those of the last hour
     that count towards a hold. If it would be taken over, the VM would run ``starts_after_ms`` after the failure, and
     have its network after ``network_after_ms``; its guest then has to boot.
+    ``resets`` are those of a hung guest, which have a hold of their own.
     """
 
     id: str
@@ -38,6 +39,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     warnings: list[Message] = []
     starts_after_ms: int | None = None
     network_after_ms: int | None = None
+    resets: int = 0
+    resets_held_until: str = ""
 
 
 class Protections(msgspec.Struct, frozen=True):

@@ -167,7 +167,13 @@ class CloneVm(Command, frozen=True, kw_only=True):
             rows.insert_nic(
                 tx, Nic(vm=clone, n=number, network=nic.network, mac=lease.mac, address=lease.address, tap=tap)
             )
-        kept = VmOptions(limits=options.limits, plan=options.plan, secure_boot=options.secure_boot, tpm=options.tpm)
+        kept = VmOptions(
+            limits=options.limits,
+            plan=options.plan,
+            secure_boot=options.secure_boot,
+            tpm=options.tpm,
+            watchdog=options.watchdog,
+        )
         store_options(tx, clone, msgspec.structs.replace(kept, is_clone=bool(source.user_data)))
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)

@@ -52,6 +52,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
     rare = (
         options.secure_boot and "secure-boot",
         options.tpm and "tpm",
+        options.watchdog and "watchdog",
         pinning and msgspec.json.encode(pinning.layout).decode(),
     )
     return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))

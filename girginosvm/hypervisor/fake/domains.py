@@ -50,6 +50,7 @@ def _defined_domain(spec: DomainSpec, name: str, reboots: int = 0) -> ObservedDo
         memory_bytes=spec.memory_bytes,
         acceleration=spec.acceleration,
         firmware=spec.firmware,
+        watchdog=spec.watchdog,
         disks=(*spec.disks, *spec.drives),
         nics=tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics),
     )

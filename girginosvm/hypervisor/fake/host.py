@@ -12,6 +12,7 @@ from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
+from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import FakeLeases
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
@@ -21,7 +22,15 @@ from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, 
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
-from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
+from girginosvm.hypervisor.vm_drivers import (
+    Consoles,
+    Devices,
+    FirmwareStates,
+    GuestAgents,
+    GuestProbes,
+    Snapshots,
+    Usage,
+)
 
 
 class FakeHost:
@@ -50,6 +59,7 @@ class FakeHost:
         self.snapshots: Snapshots = with_failpoints(FakeSnapshots(self.state, domains), "snapshots")
         self.firmware: FirmwareStates = with_failpoints(FakeFirmwareStates(self.state, domains), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
+        self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")
         self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
 
     async def close(self) -> None:

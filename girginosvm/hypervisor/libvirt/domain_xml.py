@@ -37,6 +37,7 @@ _UNITS: Final = {"b": 1, "bytes": 1, "KiB": 1 << 10, "k": 1 << 10, "MiB": 1 << 2
 _DOMAIN_TYPES: Final = {Acceleration.KVM: "kvm", Acceleration.TCG: "qemu"}
 _SPARE_PORTS: Final = 4  # for devices that are added while the VM runs; each one makes the boot longer
 _FIXED_DEVICES: Final = 4  # USB, the channel of the guest agent, balloon, random numbers
+_WATCHDOG_MODEL: Final = "i6300esb"
 _MAX_TAP_BYTES: Final = 15  # IFNAMSIZ - 1
 # Options of a disk by the beginning of its path. DRBD fails only while no copy is usable, and a guest that saw the
 # error would make its file system read-only.
@@ -207,6 +208,9 @@ def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     _add(devices, "panic", model="isa")
     if spec.tpm:
         _add(_add(devices, "tpm", model="tpm-crb"), "backend", type="emulator", version="2.0")
+    if spec.watchdog:  # on the root bus: a PCI bridge for it would change the addresses of the other devices
+        watchdog = _add(devices, "watchdog", model=_WATCHDOG_MODEL, action="reset")
+        _add(watchdog, "address", type="pci", domain="0x0000", bus="0x00", slot="0x1c", function="0x0")
 
 
 def disk_xml(spec: DiskSpec, *, used_bytes: int = 0) -> str:
@@ -313,6 +317,7 @@ def parse_domain(
             target.get("name") == AGENT_CHANNEL and target.get("state") == "connected"
             for target in root.iterfind("devices/channel/target")
         ),
+        watchdog=root.find(f"devices/watchdog[@model='{_WATCHDOG_MODEL}']") is not None,
         processor=parse_processor(root, has_guest=power in (PowerState.RUNNING, PowerState.PAUSED)),
     )
 

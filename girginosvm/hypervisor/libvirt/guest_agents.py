@@ -21,7 +21,7 @@ from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, metadata_of, require_domain, require_running
 
-Purpose = Literal["power", "freeze", "change", "brief"]
+Purpose = Literal["power", "freeze", "change", "brief", "probe"]
 _MAX_QUESTIONS: Final = 3  # for each purpose, so that the long ones delay no brief one
 BRIEF_TIMEOUT_S: Final = 5
 _CHANGE_TIMEOUT_S: Final = 30

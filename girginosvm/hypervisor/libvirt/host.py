@@ -10,6 +10,7 @@ from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
 from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
 from girginosvm.hypervisor.failpoints import with_failpoints
+from girginosvm.hypervisor.guest_probe.driver import LibvirtGuestProbes
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
@@ -31,7 +32,15 @@ from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbou
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
-from girginosvm.hypervisor.vm_drivers import Consoles, Devices, FirmwareStates, GuestAgents, Snapshots, Usage
+from girginosvm.hypervisor.vm_drivers import (
+    Consoles,
+    Devices,
+    FirmwareStates,
+    GuestAgents,
+    GuestProbes,
+    Snapshots,
+    Usage,
+)
 
 
 class LibvirtHost:
@@ -71,6 +80,7 @@ class LibvirtHost:
         self.snapshots: Snapshots = with_failpoints(LibvirtSnapshots(self._connection), "snapshots")
         self.firmware: FirmwareStates = with_failpoints(LibvirtFirmwareStates(self._connection), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")
+        self.guest_probes: GuestProbes = with_failpoints(LibvirtGuestProbes(self._connection), "guest_probes")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
 
     async def close(self) -> None:

@@ -35,6 +35,7 @@ LEFT_OUT = {
     "it is ReportAdoptedVm for lower feature levels": {"ReportDiskSizes"},
     "it is AddNetwork for several networks": {"ImportNetworks"},
     "it changes no VM, only when a host counts as failed": {"liveness"},
+    "the guests of the walk do not hang; a reset is a forced RebootVm": {"guest_probe"},
     "PrepareVm enters the log as this command": {"CreateReplicas"},
     "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},
     "nodes send it in the walk, but too rarely to require it": {

@@ -206,5 +206,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "processor",
             "uefi",
             "liveness",
+            "guest_probe",
         ],
     ]

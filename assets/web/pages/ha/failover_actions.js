@@ -23,6 +23,7 @@ function confirmChange(verb, values, request, { content = null, danger = false, 
       await send("POST", request(form).path, request(form).body);
       reloadSoon("failover", 0);
       reloadSoon("protections", 0);
+      reloadSoon("probes", 0);
       toast(t(`ha.${verb}.done`, values), "ok");
     },
   });

@@ -16,6 +16,7 @@ import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { firewallTab } from "../firewall/vm_firewall.js";
 import { failoverFingerprint } from "../ha/vm_failover.js";
+import { probeOf } from "../ha/vm_guest_probe.js";
 import { replicaFingerprint } from "../ha/vm_replicas.js";
 import { serialOutput } from "./serial.js";
 import * as power from "./vm_actions.js";
@@ -105,6 +106,7 @@ export function vmDetail(id, visit) {
       rowsOf("nodes").size,
       replicaFingerprint(id),
       failoverFingerprint(vm),
+      probeOf(vm),
       power.migrationOf(vm)?.id,
       power.migrationOf(vm)?.step,
       longWorkOf(vm)?.id,
@@ -194,6 +196,7 @@ export function vmDetail(id, visit) {
     watch("nodes", draw),
     watch("leases", draw),
     watch("replicas", draw),
+    watch("probes", draw),
     watch("operations", draw),
     watchFailover(draw), // also the cluster and the connection
     watchStream((type, data) => {

@@ -17,6 +17,7 @@ import { errorText, findText, number, t, timeOfDay, translate } from "../../i18n
 import { to } from "../../router.js";
 import { NEWEST_ROWS, rowsOf, stream } from "../../store.js";
 import { failoverSection } from "../ha/vm_failover.js";
+import { guestProbeSection } from "../ha/vm_guest_probe.js";
 import { replicaSection, takeoverLink } from "../ha/vm_replicas.js";
 import { modelText } from "../node/processors.js";
 import { limitsText, sizeText } from "./plans.js";
@@ -196,6 +197,7 @@ export function summaryTab(vm, details) {
     vm.restart_needed && restartNote(vm),
     facts,
     failoverSection(vm),
+    guestProbeSection(vm),
     details?.placement?.reasons.length > 0 && placementReasons(details),
     details?.operations?.length &&
       h(

@@ -323,6 +323,7 @@ def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tup
         "disks": {desired.seed_serial, *map(desired.disk_serial, desired.disks)} - serials,
         "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
         "nics": {nic.mac for nic in desired.nics} - {nic.mac for nic in domain.nics},
+        "watchdog": options.watchdog != domain.watchdog,
     }
     return tuple(name for name, is_different in differs.items() if is_different)
 

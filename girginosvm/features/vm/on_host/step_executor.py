@@ -200,6 +200,7 @@ class StepExecutor:
             boots_iso=vm.options.boots_iso,
             secure_boot=vm.options.secure_boot,
             tpm=vm.options.tpm,
+            watchdog=vm.options.watchdog,
             tuning=vm.tuning,
             cpu_model=vm.processor.cpu_model,
             machine_type=vm.processor.machine_type,

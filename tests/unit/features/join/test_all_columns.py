@@ -7,6 +7,7 @@ from contextlib import closing
 from girginosvm.core.holdings import BY_COMMAND, Copy
 from girginosvm.features.firewall.commands import SetFirewall
 from girginosvm.features.guest.cloud_init import SetUserData
+from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk
 from girginosvm.features.join import export
@@ -25,6 +26,7 @@ TABLES_LEFT_OUT = {
     "the node reports it again": {"vm_restart", "firewall_found", "replica_found", "announcement", "vm_uefi"},
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
     "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "ha_vm"},
+    "the count of resets begins again": {"guest_reset"},
     "the firewall comes with the rules of its groups": {"security_group_use"},
     "a join waits for it, or the disks become retained ones": {"vm_leftover"},
 }
@@ -34,6 +36,7 @@ COLUMNS_THAT_DIFFER = {
     "the VM is on its node because it was brought": {"placement.reasons", "placement.generation"},
     "revisions, runs and reboots are counted from zero": {"firewall.revision", "schedule.next_ms", "reboots"},
     "a stop that has not happened yet is requested again": {"vm.generation"},
+    "the count of resets begins again": {"guest_probe.counted_from_ms"},
     "users and tokens stay in the archive": {"schedule.created_by"},
 }
 # Their rows need a second node, dedicated cores or work in progress. Other tests bring them along.
@@ -65,7 +68,12 @@ def create_vm_with_everything(engine: Engine) -> str:
     network = engine.run(NETWORK)["network"]
     vm: str = create_vm(engine, "web", network=network, user_data="first", vcpu=2, **labels)["vm"]
     settle()
-    for command in (AddDisk(vm=vm, size_gb=1), ChangeVm(vm=vm, disk_iops=100), SetUserData(vm=vm, user_data="next")):
+    for command in (
+        AddDisk(vm=vm, size_gb=1),
+        ChangeVm(vm=vm, disk_iops=100),
+        ChangeHaSettings(vm=vm, probe="agent", watchdog=True),
+        SetUserData(vm=vm, user_data="next"),
+    ):
         engine.run(command)
         settle()
     engine.run(CreateSnapshot(vm=vm, name="before", note="why", memory=True))

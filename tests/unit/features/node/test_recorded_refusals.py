@@ -15,6 +15,7 @@ from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.firewall.commands import ReportFirewalls
+from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHungGuest
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy_commands import ReportHaSettings
@@ -68,6 +69,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportMigrationStep": lambda: ReportMigrationStep(vm="v", node=NODE, generation=1),
     "ReportKeptCopy": lambda: ReportKeptCopy(vm="v", node=NODE, is_current=True),
     "MoveAfterFailedStart": lambda: MoveAfterFailedStart(vm="v", node=NODE, generation=1),
+    "ReportGuestProbe": lambda: ReportGuestProbe(vm="v", node=NODE, probe="agent", state="hung"),
+    "ResetHungGuest": lambda: ResetHungGuest(vm="v", node=NODE, probe="agent", generation=1, seen_at_ms=1),
     "ReportAdoptedVm": lambda: ReportAdoptedVm(vm="v", node=NODE, disks=()),
     "ReportAcceptance": lambda: ReportAcceptance(pool="p", node=NODE, request=1),
     "MoveVmAway": lambda: MoveVmAway(vm="v", node=NODE),

@@ -40,6 +40,7 @@ UNNUMBERED = {
     "ReportHaSettings",  # is repeated until the database has it
     "ReportDeadAfter",  # is repeated until the database has it
     "ReportNetworkGap",  # the longest one counts
+    "ReportGuestProbe",  # is repeated until the database has it
     "ReportUefiVariables",  # has a generation, and is repeated until the database has it
     "ReportAnnouncement",  # names the request that it answers
     "ReportAcceptance",  # names the log index of its request

@@ -1,0 +1,15 @@
+"""Writes the image of `ha screenshot`."""
+
+import base64
+import os
+
+from girginosvm.cli.display.output import Console
+from girginosvm.cli.errors import usage_error
+
+
+def write_screenshot(encoded: str, console: Console) -> None:
+    """Write an image in Base64 to the standard output as a file. Raises CliError if that is a terminal."""
+    if console.stdout_is_tty:
+        raise usage_error("a PNG image cannot be shown in a terminal", "girginosvm ha screenshot VM > screen.png")
+    with os.fdopen(console.stdout.fileno(), "wb", closefd=False) as file:
+        file.write(base64.b64decode(encoded))

@@ -1,0 +1,53 @@
+"""The driver ``GuestProbes`` of the fake host."""
+
+from __future__ import annotations
+
+import itertools
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.guest_probe.png import as_png
+
+
+class FakeGuestProbes:
+    """In the section ``guest_faults``, by VM, a ``deaf`` guest answers no probe, and a ``hung`` one does nothing."""
+
+    def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
+        self._state, self._domains = state, domains
+        self._answers: frozenset[ProbedInterface] = frozenset()
+        self._frames = itertools.count(1)
+
+    async def exchange(self, interfaces: tuple[ProbedInterface, ...]) -> frozenset[str]:
+        """See ``GuestProbes``."""
+        await self._state.apply_faults("guest_probes.exchange")
+        answered = frozenset(interface.vm for interface in self._answers.intersection(interfaces))
+        answering = await self._running() - self._state.section("guest_faults").keys() if interfaces else set()
+        self._answers = frozenset(interface for interface in interfaces if interface.port and interface.vm in answering)
+        return answered
+
+    async def ask_agent(self, vm: str) -> bool:
+        """See ``GuestProbes``."""
+        await self._state.apply_faults("guest_probes.ask_agent")
+        self._domains.require_running(vm)
+        return vm in await self._running() and vm not in self._state.section("guest_faults")
+
+    async def activity(self, vm: str) -> GuestActivity:
+        """See ``GuestProbes``."""
+        await self._state.apply_faults("guest_probes.activity")
+        self._domains.require_responding(vm)
+        if vm not in await self._running():
+            raise HostError("domain-off", "the VM is not running")
+        is_hung = self._state.section("guest_faults").get(vm) == "hung"
+        return GuestActivity(sent_frames=0 if is_hung else next(self._frames))
+
+    async def screenshot(self, vm: str) -> bytes:
+        """The screen is black."""
+        await self._state.apply_faults("guest_probes.screenshot")
+        self._domains.require_running(vm)
+        return as_png(b"P6 720 400 255\n" + bytes(720 * 400 * 3))
+
+    async def _running(self) -> set[str]:
+        return {domain.id for domain in await self._domains.observe() if domain.power is PowerState.RUNNING}

@@ -16,6 +16,7 @@ from girginosvm.core.host.probes import Probes
 from girginosvm.core.logger import Logger
 from girginosvm.core.peers import NoPeers, Peers
 from girginosvm.core.settings import Settings
+from girginosvm.features.own_takeovers import OwnTakeovers
 from girginosvm.hypervisor.drivers import Host
 from girginosvm.state.reader import Reader
 
@@ -60,6 +61,7 @@ class NodeContext:
         progress: dict[str, int],
         handlers: Callable[[type], dict[Any, Any]],
         trigger: Callable[[str], None] = lambda feature: None,
+        hurry: Callable[[str], None] | None = None,
         peers: Peers | None = None,
         log_clock: LogClock | None = None,
         check_ownership: Callable[[bool], Awaitable[str]] = _no_doubt,
@@ -87,6 +89,8 @@ class NodeContext:
         self.progress = progress
         # Starts a round of another feature's reconciler, after a change on the host that no table shows.
         self.trigger = trigger
+        # The same without the pause between two rounds, for the steps of a failover.
+        self.hurry = hurry or trigger
         # Returns the handlers of all features for the subclasses of a type, such as the tasks of VMs.
         self.handlers = handlers
         # The other nodes.
@@ -104,6 +108,7 @@ class NodeContext:
         self.open_probes = open_probes
         # The nodes that have failed by the fast rule, with the ms of their silence. ``liveness`` keeps it current.
         self.silent_nodes: dict[str, int] = {}
+        self.own_takeovers = OwnTakeovers(clock)
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
         self.selftest_lock = asyncio.Lock()
         self.selftest_filters: tuple[InterfaceFilter, ...] = ()

@@ -242,6 +242,10 @@ class Replicas(Protocol):
         """Complete suspended writes, if there are any, without the other copy."""
         ...
 
+    async def disconnect(self, vm: str) -> None:
+        """Drop the connection at once, without asking the other host, until ``reconnect``. For that one it is lost."""
+        ...
+
     async def reconnect(self, vm: str, *, discard_own_data: bool = False) -> None:
         """Connect to the other copies again. With ``discard_own_data`` this copy is overwritten where they differ."""
         ...

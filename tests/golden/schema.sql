@@ -96,7 +96,7 @@ CREATE TABLE ha_decision (
   standby TEXT NOT NULL, action TEXT NOT NULL, reason TEXT NOT NULL, facts TEXT NOT NULL,
   contact_at_ms INTEGER NOT NULL, unreachable_at_ms INTEGER NOT NULL, at_ms INTEGER NOT NULL,
   promoted_at_ms INTEGER NOT NULL DEFAULT 0, running_at_ms INTEGER NOT NULL DEFAULT 0
-) STRICT;
+, opened_at_ms INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE INDEX ha_decision_time ON ha_decision (action, at_ms);
 CREATE INDEX ha_decision_vm ON ha_decision (vm, number);
 CREATE TABLE ha_node_policy (node TEXT PRIMARY KEY, policy TEXT NOT NULL) STRICT, WITHOUT ROWID;

@@ -7,7 +7,7 @@ from typing import Any
 
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
-from girginosvm.features.ha.failover import DecideFailover
+from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen
 from girginosvm.features.ha.policy_commands import (
     ArmHa,
     DisarmHa,
@@ -119,11 +119,15 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
         log.run(ReportReachability(node=node, away=True), node=standby)
         log.engine.ahead_ms += 4000
         facts = {"epoch": row["epoch"] + 1, "disk": "up-to-date", "connected": False, "lease_left_ms": -5}
+        if standby == NODE:
+            facts |= {"connected": True, "lease_left_ms": 5000, "rule": "fast", "silent_ms": 850}
         for command in (PauseFailover(vm=vm), ResumeFailover(vm=vm)):
             log.run(command, actor=ADA)
             log.run(DecideFailover(vm=vm, node=standby, **facts), node=standby)
         log.run(ReportReachability(node=node, away=False), node=node)
         _confirm(log, vm, standby, leftover=node)
+        _report_copies(log, vm, is_primary=True)
+        assert log.run(ReportNetworkOpen(vm=vm, node=standby), node=standby)["accepted"]
     assert [row["action"] for row in log.engine.rows("SELECT action FROM ha_decision ORDER BY number")] == [
         "hold",
         "failover",

@@ -54,6 +54,7 @@ class Controller:
         self._log = log.bind(reconciler=reconciler.name)
         self._tables = frozenset(reconciler.watched_tables)
         self._triggered = asyncio.Event()
+        self._hurried = asyncio.Event()
         self._failures = 0
         self.last_error = ""
         self._unreported_errors: dict[str, str] = {}
@@ -73,6 +74,11 @@ class Controller:
         """Start a pass soon."""
         self._triggered.set()
 
+    def hurry(self) -> None:
+        """Start a pass as soon as the present one has ended, without the pause."""
+        self._triggered.set()
+        self._hurried.set()
+
     async def run(self) -> None:
         """Run passes until cancelled. Queued work is cancelled with it.
 
@@ -85,13 +91,17 @@ class Controller:
             self._unreported_errors = queue.unreported_errors
             while True:
                 self._triggered.clear()
+                self._hurried.clear()
                 started_s = clock()
                 wait_s = await self._reconcile_once(queue)
                 ended_s = clock()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(wait_s):
                         await self._triggered.wait()
-                await asyncio.sleep(ended_s + min(_PAUSE_FACTOR * (ended_s - started_s), _MAX_PAUSE_S) - clock())
+                await asyncio.sleep(0)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(ended_s + min(_PAUSE_FACTOR * (ended_s - started_s), _MAX_PAUSE_S)):
+                        await self._hurried.wait()
 
     async def _reconcile_once(self, queue: WorkQueue) -> float:
         queue.item_errors.clear()
@@ -142,6 +152,12 @@ class ControllerManager:
         for controller in self._controllers:
             if controller.reconciler.name == feature:
                 controller.trigger()
+
+    def hurry(self, feature: str) -> None:
+        """Start a pass of a feature's reconcilers at once, because a guest waits for it."""
+        for controller in self._controllers:
+            if controller.reconciler.name == feature:
+                controller.hurry()
 
     def current_errors(self) -> list[str]:
         """Current errors of all reconcilers, each after the feature's name."""

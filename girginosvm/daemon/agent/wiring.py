@@ -171,6 +171,7 @@ def _build_context(
         log=base.log,
         progress={},
         trigger=base.controllers.trigger,
+        hurry=base.controllers.hurry,
         peers=peers,
         log_clock=base.log_clock,
         check_ownership=ownership.block_reason,

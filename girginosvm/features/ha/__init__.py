@@ -37,6 +37,7 @@ MANIFEST: Final = Feature(
         queries.ListDecisions,
         queries.ListFlaps,
         failover.DecideFailover,
+        failover.ReportNetworkOpen,
         failed_starts.MoveAfterFailedStart,
     ),
     schema=schema.CHANGES,

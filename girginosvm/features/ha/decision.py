@@ -14,6 +14,10 @@ from girginosvm.features.replica.failover_policy import Policy
 # the same moment.
 RECONNECT_MS: Final = 3000
 
+# Why the standby node takes a node for failed. fast: its kernel answers no probes. slow: it has had no lease for
+# ``stale_after``, and has not ended the protection.
+Rule = Literal["", "fast", "slow"]
+
 
 class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Everything that a decision depends on.
@@ -24,7 +28,8 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     whose VMs were taken over in the last minute. ``missing_cpu_model`` and ``missing_machine_type``: the VM's, if the
     standby node does not offer them. ``unmet_needs``: what else placement has against the standby node.
     ``was_in_sync``: the VM's node is unreachable, and the standby node's copy is not known to have missed writes.
-    ``absent_voters``: the nodes whose absence had ended its protection.
+    ``absent_voters``: the nodes whose absence had ended its protection. ``rule``: by which one the standby node
+    takes the VM's node for failed, fast or slow.
     """
 
     node: str
@@ -48,6 +53,7 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     unmet_needs: tuple[Message, ...] = ()
     was_in_sync: bool = False
     absent_voters: str = ""
+    rule: Rule = ""
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -64,11 +70,11 @@ def decide(facts: FailoverFacts, policy: Policy) -> Decision:
     """Decide whether the standby node takes a VM over now, has to wait, is prevented from it, or has nothing to do."""
     if facts.unreachable_ms is None:
         return Decision("none", message("ha.online", node=facts.node))
-    if facts.connected and facts.standby_online and facts.running:
+    if facts.connected and facts.standby_online and facts.running and not facts.rule:
         return Decision("none", message("ha.connected", node=facts.node))
     if reasons := obstacles(facts, policy):
         return Decision("hold", reasons[0])
-    if facts.lease_left_ms > 0 or facts.unreachable_ms < RECONNECT_MS:
+    if not facts.rule and (facts.lease_left_ms > 0 or facts.unreachable_ms < RECONNECT_MS):
         return Decision("wait", message("ha.waiting", node=facts.node))
     return Decision("failover", message("ha.failover", node=facts.node, standby=facts.standby))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -56,11 +57,39 @@ def load_vm(db: Reader | Tx, vm: str) -> WatchedVm:
     return row
 
 
-def vms_of_unreachable_nodes(reader: Reader, standby: str) -> list[WatchedVm]:
-    """Return the VMs of unreachable nodes that ``standby`` has a copy of, in the order in which it takes them over."""
+def vms_of_unreachable_nodes(reader: Reader, standby: str, suspects: Collection[str] = ()) -> list[WatchedVm]:
+    """Return the VMs of unreachable nodes that ``standby`` has a copy of, in the order in which it takes them over.
+
+    ``suspects`` are the IDs of further VMs to return.
+    """
     return reader.load(
-        WatchedVm, VMS_SQL + " WHERE r.node = ? AND away.since_ms > 0 ORDER BY priority DESC, vm.id", (standby,)
+        WatchedVm,
+        VMS_SQL + " WHERE r.node = ? AND (away.since_ms > 0 OR vm.id IN (SELECT value FROM json_each(?))) "
+        "ORDER BY priority DESC, vm.id",
+        (standby, msgspec.json.encode(sorted(suspects)).decode()),
     )
+
+
+@since(level=3, before=legacy.protected_vms)
+def protected_vms(reader: Reader, standby: str) -> dict[str, str]:
+    """Return the node of each protected VM that ``standby`` may take over by the fast or the slow rule."""
+    return reader.mapping(
+        "SELECT vm.id, vm.node FROM replica r JOIN replica_set s ON s.vm = r.vm JOIN vm ON vm.id = r.vm "
+        "WHERE r.node = ? AND vm.node <> r.node AND r.removing = 0 AND s.protected ORDER BY vm.id",
+        (standby,),
+    )
+
+
+@since(level=3, before=legacy.closed_failovers)
+def closed_failovers(db: Reader | Tx, node: str, vm: str = "") -> dict[str, int]:
+    """Return, by VM, the number of each failover to a node whose history lacks the opening of the interfaces."""
+    rows = db.all(
+        "SELECT d.vm, d.number FROM replica r JOIN vm ON vm.id = r.vm AND vm.node = r.node JOIN ha_decision d "
+        "ON d.number = (SELECT max(number) FROM ha_decision WHERE vm = r.vm) WHERE r.node = ? AND ? IN ('', r.vm) "
+        "AND d.promoted_at_ms > 0 AND d.opened_at_ms = 0 AND d.facts ->> 'rule' IS NOT NULL ORDER BY d.vm",
+        (node, vm),
+    )
+    return {row["vm"]: row["number"] for row in rows}
 
 
 def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int = 0) -> FailoverFacts:

@@ -9,9 +9,10 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.features.failback import service as failback
 from girginosvm.features.ha import legacy
-from girginosvm.features.ha.decision import Decision, FailoverFacts, decide
-from girginosvm.features.ha.facts import load_facts, load_vm, recent_failovers
+from girginosvm.features.ha.decision import RECONNECT_MS, Decision, FailoverFacts, Rule, decide
+from girginosvm.features.ha.facts import closed_failovers, load_facts, load_vm, recent_failovers
 from girginosvm.features.ha.policy import change_vm
 from girginosvm.features.ha.records import StoredDecision, WatchedVm
 from girginosvm.features.migration.takeover import discard_guests
@@ -36,11 +37,11 @@ KEPT_DECISIONS: Final = 10_000
     summary="Decide whether the standby node takes a VM over",
     audit="decide about the failover of VM {vm}",
     response=dict[str, str],
-    levels=(2,),
+    levels=(2, 3),
 )
 class DecideFailover(Command, frozen=True, kw_only=True):
-    """Sent by the standby node, with what only it knows, while the VM's node is unreachable. The decision is made when
-    the entry is applied, so nothing can change between the check and the failover."""
+    """Sent by the standby node, with what only it knows, when the VM's node seems to have failed. The decision is
+    made when the entry is applied, so nothing can change between the check and the failover."""
 
     vm: Annotated[str, field("ID of the VM.", max_length=64)]
     node: Annotated[str, field("ID of the standby node.", max_length=64)]
@@ -48,27 +49,34 @@ class DecideFailover(Command, frozen=True, kw_only=True):
     disk: Annotated[str, field("State of its copy.", max_length=16)]
     connected: Annotated[bool, field("The copies are connected.")]
     lease_left_ms: Annotated[int, field("How long its last grant counts; negative afterwards.", ge=-(2**48), le=2**48)]
+    rule: Annotated[Rule, field("The rule by which it takes the VM's node for failed, if any.", since=2)] = ""
+    silent_ms: Annotated[int, field("How long that node has answered no probe.", ge=0, le=2**48, since=2)] = 0
 
     def facts(self, db: Reader | Tx, row: WatchedVm, now_ms: int) -> FailoverFacts:
         """Return the facts of the database, updated with what the standby node says in this command."""
-        return msgspec.structs.replace(
+        facts = msgspec.structs.replace(
             load_facts(db, row, now_ms),
             standby_online=True,
             standby_disk=self.disk,
             connected=self.connected,
             lease_left_ms=max(0, self.lease_left_ms),
         )
+        return _with_rule(db, facts, self.rule)
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         row, policy = load_vm(tx, self.vm), load_policy(tx)
-        if (row.standby, row.epoch) != (self.node, self.epoch) or row.unreachable_at_ms is None:
+        if (row.standby, row.epoch) != (self.node, self.epoch) or (row.unreachable_at_ms is None and not self.rule):
             return {"action": "none"}
         facts = self.facts(tx, row, tx.log_time_ms)
         decision = decide(facts, policy)
         if is_recorded(tx, row, decision):
             return {"action": decision.action}
         contact_at_ms = tx.log_time_ms + self.lease_left_ms - policy.stale_after_s * 1000 if facts.protected else 0
+        if self.silent_ms:
+            contact_at_ms = tx.log_time_ms - self.silent_ms
+        if row.unreachable_at_ms is None:  # the standby node has noticed it before the leader
+            row = msgspec.structs.replace(row, unreachable_at_ms=tx.log_time_ms)
         record_decision(tx, row, facts, decision, contact_at_ms=contact_at_ms)
         if decision.action == "failover":
             self._fail_over(tx, row, policy)
@@ -81,7 +89,46 @@ class DecideFailover(Command, frozen=True, kw_only=True):
         text = event_text("vm.failed-over", name=row.name, node=row.standby_name, old=row.node_name)
         tx.event("vm.failed-over", "vm", self.vm, text)
         take_over(tx, get_vm(tx, self.vm), self.node, kind="vm.failover", force=False)
+        _outdate_old_copy(tx, self.vm)
         count_failover(tx, row, policy)
+
+
+@since(version=2, level=3, before=legacy.with_rule)
+def _with_rule(db: Reader | Tx, facts: FailoverFacts, rule: Rule) -> FailoverFacts:
+    """Add the rule that applies. Only a protected VM can be taken from a node that may still be running it."""
+    if not (rule or facts.connected or facts.lease_left_ms) and (facts.unreachable_ms or 0) >= RECONNECT_MS:
+        rule = "slow"
+    if not (rule and facts.protected):
+        return facts
+    return msgspec.structs.replace(facts, rule=rule, unreachable_ms=facts.unreachable_ms or 0)
+
+
+@since(version=2)
+def _outdate_old_copy(tx: Tx, vm: str) -> None:
+    """Record that the new node writes alone, since it sends no other entry before it does."""
+    tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ?", (vm,))
+
+
+@action(
+    "POST /v1/vms/{vm}/ha/network-open",
+    permission="ha.report",
+    summary="Report that a VM has its network after a failover",
+    audit="report that the network of VM {vm} is open",
+    response=dict[str, bool],
+    levels=(3,),
+)
+class ReportNetworkOpen(Command, frozen=True, kw_only=True):
+    """Sent by the node that has taken a VM over, when it has opened its interfaces. It completes the history."""
+
+    vm: Annotated[str, field("ID of the VM.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        nodes.require_own_node(tx, self.node)
+        number = closed_failovers(tx, self.node, self.vm).get(self.vm)
+        if number is not None:
+            tx.execute("UPDATE ha_decision SET opened_at_ms = ? WHERE number = ?", (tx.log_time_ms, number))
+        return {"accepted": number is not None}
 
 
 def record_decision(tx: Tx, row: WatchedVm, facts: FailoverFacts, decision: Decision, *, contact_at_ms: int) -> None:
@@ -114,7 +161,12 @@ def count_failover(tx: Tx, row: WatchedVm, policy: Policy) -> None:
 
 
 def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:
-    """Whether the last decision since the node became unreachable had the same reason."""
+    """Whether the history needs no such decision: the last one since the node became unreachable had the same reason.
+
+    While the leader still takes the node for online, only a failover is recorded.
+    """
+    if row.unreachable_at_ms is None:
+        return decision.action != "failover"
     last = db.load_one(StoredDecision, "SELECT * FROM ha_decision WHERE vm = ? ORDER BY number DESC LIMIT 1", (row.id,))
     if last is None or last.unreachable_at_ms != row.unreachable_at_ms or decision.action == "failover":
         return False
@@ -123,6 +175,7 @@ def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:
 
 def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> OperationStarted:
     """Give a VM to the node that has the other copy of its disks, and start an operation of this ``kind``."""
+    failback.remember_node(tx, row.id)
     vm, old, power = row.id, row.node, _power_after_takeover(tx, row)
     cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
     row = get_vm(tx, vm)

@@ -23,6 +23,21 @@ def complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> Fai
     return msgspec.structs.replace(facts, enough_nodes=count >= 3)
 
 
+def with_rule(db: Reader | Tx, facts: FailoverFacts, rule: str) -> FailoverFacts:
+    """Know no rule, so a failover waits for the lease and for DRBD."""
+    return facts
+
+
+def protected_vms(reader: Reader, standby: str) -> dict[str, str]:
+    """Take no VM from a node that the leader reaches."""
+    return {}
+
+
+def closed_failovers(db: Reader | Tx, node: str) -> dict[str, int]:
+    """No interfaces are closed."""
+    return {}
+
+
 def power_after_takeover(tx: Tx, row: Vm) -> str:
     """Start each VM that is taken over."""
     return "on"

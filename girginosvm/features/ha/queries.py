@@ -169,6 +169,7 @@ def _recorded_decision(row: StoredDecision) -> responses.RecordedDecision:
         at=_time(row.at_ms),
         promoted_at=_time(row.promoted_at_ms),
         running_at=_time(row.running_at_ms),
+        network_open_at=_time(row.opened_at_ms),
         facts=msgspec.json.decode(row.facts, type=FailoverFacts),
     )
 

@@ -45,3 +45,4 @@ class StoredDecision(Record, frozen=True, kw_only=True):
     at_ms: int
     promoted_at_ms: int
     running_at_ms: int
+    opened_at_ms: int = 0

@@ -81,7 +81,7 @@ class RecordedDecision(msgspec.Struct, frozen=True, kw_only=True):
     """A decision while the VM's node was unreachable. ``action``: none, wait, hold or failover.
 
     The timeline: the last lease (``contact_at``), ``unreachable_at``, the decision (``at``), the standby node may write
-    (``promoted_at``), and the VM runs there (``running_at``).
+    (``promoted_at``), the VM runs there (``running_at``), and its interfaces pass frames (``network_open_at``).
     """
 
     id: str
@@ -97,6 +97,7 @@ class RecordedDecision(msgspec.Struct, frozen=True, kw_only=True):
     at: str
     promoted_at: str
     running_at: str
+    network_open_at: str = ""
     facts: FailoverFacts
 
 

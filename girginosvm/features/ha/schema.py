@@ -56,4 +56,6 @@ END;
 """,
         level=3,
     ),
+    # ``opened_at_ms``: when the new node opened the VM's interfaces.
+    SchemaChange(3, "ALTER TABLE ha_decision ADD COLUMN opened_at_ms INTEGER NOT NULL DEFAULT 0;", level=3),
 )

@@ -38,7 +38,7 @@ class _Request(Record, frozen=True, kw_only=True):
 
 
 class AnnouncementReconciler:
-    """Announces each VM that appears in the running state on this node.
+    """Announces each VM that appears in the running state on this node, as soon as its interfaces are open.
 
     The first round announces nothing: after a boot, the database may still have VMs here that run elsewhere.
     """
@@ -59,7 +59,10 @@ class AnnouncementReconciler:
         """Run one round. Returns the seconds until announcements are repeated."""
         active = queue.active()
         nics, requests = await self._context.read(self._load)
-        now_ms, running = self._context.clock.monotonic_ms(), {nic.mac for nic in nics}
+        leases = await self._context.host.leases.observe()
+        closed = {vm for vm, lease in leases.items() if lease.spec and lease.spec.closed}
+        reachable = [nic for nic in nics if nic.vm not in closed]
+        now_ms, running = self._context.clock.monotonic_ms(), {nic.mac for nic in reachable}
         for request, addresses in requests.items():
             if request.requested > self._forgotten:
                 with queue.isolate(f"VM {request.vm}"):  # the entries expire by themselves
@@ -77,7 +80,7 @@ class AnnouncementReconciler:
             self._next_repeat_ms = now_ms + _REPEAT_MS
             with queue.isolate("announcements"):
                 await self._announce(due)
-        await self._advertise(nics, queue, now_ms)
+        await self._advertise(reachable, queue, now_ms)
         return _REPEAT_MS / 1000 if self._repeats else None
 
     def _load(self, reader: Reader) -> tuple[list[Interface], dict[_Request, tuple[str, ...]]]:

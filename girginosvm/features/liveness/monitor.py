@@ -97,7 +97,7 @@ class NodeMonitor:
                 elif node not in context.silent_nodes:
                     context.silent_nodes[node] = silence.length_ms
                     context.log.warning("liveness.node-silent", node=node, silent_ms=silence.length_ms)
-                    context.trigger("ha")
+                    context.hurry("ha")
                 is_recent = silence.length_ms < self.watched.dead_after_ms + _FIRST_CHECKS_MS
                 await asyncio.sleep(_SHORT_PAUSE_S if is_recent and not is_confirmed else _LONG_PAUSE_S)
         finally:

@@ -21,6 +21,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.features.closed_interfaces import wait_for_old_guest
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
@@ -95,6 +96,7 @@ class MigrationSource:
         While the host cannot say what has become of the guest, this is repeated. Giving up is safe at any moment:
         nothing writes to the new disks before the log has completed the migration.
         """
+        await wait_for_old_guest(self._context, row.vm)
         steps, failing = StepReporter(self._context, row), Stopwatch(self._context)
         while True:
             try:
@@ -144,7 +146,7 @@ class MigrationSource:
     async def _hand_over(self, row: Migration) -> None:
         """Complete the migration of a replicated VM that is off, as soon as this node has given its disks up."""
         context, waiting = self._context, Stopwatch(self._context)
-        while not (reason := await self._reason_to_end(row)):
+        while not (reason := await context.read(lambda reader: reason_to_end(reader, row))):
             reason = await why_not_released(context, row.vm)
             if reason is None:
                 await propose_until_known(

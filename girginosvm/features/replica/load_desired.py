@@ -9,11 +9,12 @@ from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, Replica
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.service import routed_addresses
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.replica.failover_policy import Policy, has_enough_nodes, load_policy
+from girginosvm.features.replica.failover_policy import Policy, has_enough_nodes, lease_wait_ms, load_policy
 from girginosvm.features.replica.plan import DesiredReplica
 from girginosvm.features.replica.records import ObservedCopy, ReplicaSet
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
+from girginosvm.state.versions import since
 
 
 class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
@@ -28,6 +29,7 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     moves: bool
     is_handed_over: bool
     stops: bool
+    awaits_promotion: bool
     attach_requested: bool | None = None
     undecided: bool = False
     wrote_alone: bool = False
@@ -66,7 +68,9 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         _OwnCopy,
         "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
-        "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves "
+        "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
+        "ifnull((SELECT action = 'failover' AND promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL FROM ha_decision d "
+        "WHERE d.vm = r.vm ORDER BY d.number DESC LIMIT 1), 0) AS awaits_promotion "
         "FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
         "LEFT JOIN vm_handover o ON o.vm = r.vm "
@@ -77,10 +81,17 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
     found = {row.vm: row for row in reports}
     policy = load_policy(reader)
     policy = msgspec.structs.replace(policy, armed=policy.armed and has_enough_nodes(reader))
-    return ReplicaRows(tuple(_desired(reader, context, row, policy) for row in rows), found)
+    wait_ms = lease_wait_ms(reader)
+    return ReplicaRows(tuple(_desired(reader, context, row, policy, wait_ms) for row in rows), found)
 
 
-def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy) -> DesiredReplica:
+@since(level=3, before=lambda reader: False)
+def _closes_interfaces(reader: Reader) -> bool:
+    """An older release would not close them when its VM is taken over."""
+    return True
+
+
+def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy, wait_ms: int) -> DesiredReplica:
     vm = row.vm
     # After a recovery of the cluster, the other copy can be on a node that is no longer a member.
     copies = reader.load(
@@ -117,8 +128,9 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         secret="",
         taps=tuple(reader.column("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
         routed=routed_addresses(reader, vm),
-        wait_ms=policy.stale_after_s * 1000,
+        wait_ms=wait_ms,
     )
+    is_taken_over = row.awaits_promotion and row.vm_node == context.node and row.discards not in ("", context.node)
     return DesiredReplica(
         spec=spec,
         pools=tuple(context.host_path(disk.pool_path) for disk in disks),
@@ -142,5 +154,9 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         attach_requested=row.attach_requested,
         waits_for_other=row.undecided and other is not None,
         other_waits=other is not None and other.undecided,
-        other_is_behind=other is None or other.detached or row.wrote_alone,
+        # A failover sets ``wrote_alone`` in advance, while the old node may still be writing to both copies.
+        other_is_behind=other is None or other.detached or (row.wrote_alone and not is_taken_over),
+        closes_interfaces=_closes_interfaces(reader),
+        is_taken_over=is_taken_over,
+        stale_after_ms=policy.stale_after_s * 1000,
     )

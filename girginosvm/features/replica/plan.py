@@ -2,6 +2,9 @@
 
 Two rules keep a VM from running twice, and from losing a write (``protection.py``). A node restricts itself before the
 log calls the VM protected. And it lifts a restriction, or becomes the primary, only after an entry of its own.
+
+A node that has a copy but not the VM keeps the VM's interfaces closed. After a takeover the VM starts at once, and they
+open when the old guest can no longer have a lease.
 """
 
 from __future__ import annotations
@@ -42,6 +45,14 @@ class Promote(msgspec.Struct, frozen=True):
     force: bool
 
 
+class ConfirmTakeover(msgspec.Struct, frozen=True):
+    """Make sure by an entry of this node that the VM is still its own. That may be the one that has decided it."""
+
+
+class Disconnect(msgspec.Struct, frozen=True):
+    """Drop the connection to the old node without asking it. Its writes are suspended from then on."""
+
+
 class Demote(msgspec.Struct, frozen=True):
     """Make this node a secondary, which only receives the writes of the other one."""
 
@@ -73,9 +84,16 @@ class ResumeWrites(msgspec.Struct, frozen=True):
 
 
 class SetLease(msgspec.Struct, frozen=True):
-    """Change this node's part in the lease of the VM's interfaces."""
+    """Change this node's part in the lease of the VM's interfaces, and close or open them."""
 
     role: LeaseRole
+    closed: bool = False
+
+
+class CloseInterfaces(msgspec.Struct, frozen=True):
+    """Close all that is in the present lease. The old guest may still have interfaces that the VM has lost since."""
+
+    lease: LeaseSpec
 
 
 class BeginProtection(msgspec.Struct, frozen=True):
@@ -92,7 +110,17 @@ class StopGuest(msgspec.Struct, frozen=True):
     """Power off a VM that another node has taken over."""
 
 
-ProtectionStep = SetFencing | ResumeWrites | SetLease | BeginProtection | EndProtection | StopGuest
+ProtectionStep = (
+    SetFencing
+    | ResumeWrites
+    | SetLease
+    | CloseInterfaces
+    | BeginProtection
+    | EndProtection
+    | ConfirmTakeover
+    | Disconnect
+    | StopGuest
+)
 Step = (
     Ensure
     | TakeDown
@@ -116,6 +144,8 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     error, and has not caught up since. ``attach_requested`` is None below feature level 3, where only ``attempt`` shows
     a request. ``waits_for_other`` and ``other_waits``: this copy of a deleted VM, or the other one, may be deleted only
     if the one that is retained has all the data. ``other_is_behind``: the log knows that the other copy lacks writes.
+    ``is_taken_over``: a failover has given the VM to this node, which has not reported itself as the primary yet.
+    ``stale_after_ms``: the longest wait of a lease that this node may have granted before its boot.
     """
 
     spec: ReplicaSpec
@@ -141,6 +171,9 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     waits_for_other: bool = False
     other_waits: bool = False
     other_is_behind: bool = False
+    closes_interfaces: bool = False  # below feature level 3 the whole VM waits for the end of the last grant
+    is_taken_over: bool = False
+    stale_after_ms: int = 0
 
 
 class LocalState(msgspec.Struct):
@@ -163,12 +196,17 @@ def plan(
 ) -> tuple[Step, ...]:
     """Return the steps that can be taken now, in order. The next round sees their effect and continues."""
     if observed is not None and observed.primary and observed.suspended and not desired.has_vm:
-        return (StopGuest(), ResumeWrites())
+        # Its lease may still be running, and no client must learn of the writes that are completed now.
+        return (*_plan_closing(desired, lease), StopGuest(), ResumeWrites())
+    closed = must_be_closed(desired, observed, lease, now_ms)
     if desired.is_removed:
-        return _plan_removal(desired, observed)
+        return _plan_removal(desired, observed, lease, closed=closed)
     if observed is None:
         return (Ensure(),)
-    if steps := _plan_protection(desired, observed, lease, now_ms) or _plan_lease(desired, observed, lease):
+    lease_steps = _plan_lease(desired, observed, lease, closed=closed)
+    if steps := _plan_protection(desired, observed, lease, now_ms, closed=closed):
+        return steps
+    if steps := (*lease_steps, *_plan_takeover(desired, observed, state, now_ms)):
         return steps
     if observed.primary and (desired.is_handed_over or not (desired.has_vm or desired.has_two_primaries)):
         return (Demote(),)
@@ -178,6 +216,25 @@ def plan(
     waits = waits_after_boot(desired, observed, state, now_ms)
     promotion = () if waits else _plan_promotion(desired, observed, lease, now_ms)
     return (*_plan_connection(desired, observed, state, now_ms), *promotion)
+
+
+def must_be_closed(
+    desired: DesiredReplica, observed: ObservedReplica | None, lease: ObservedLease, now_ms: int
+) -> bool:
+    """Return whether the VM's interfaces on this node have to pass nothing, because another host may answer for it."""
+    if not desired.closes_interfaces:
+        return False
+    if not desired.has_vm:
+        return not desired.has_two_primaries
+    is_in_use = desired.is_new or (observed is not None and observed.primary)
+    if is_in_use and not (lease.spec and lease.spec.closed):  # a guest that has migrated here has left the other host
+        return False
+    return (lease.spec is not None and lease.spec.role == "grant") or granted_left_ms(desired, lease, now_ms) > 0
+
+
+def granted_left_ms(desired: DesiredReplica, lease: ObservedLease, now_ms: int) -> int:
+    """Return how long the other node may still have a lease from this one."""
+    return lease.granted_left_ms(now_ms, max(desired.stale_after_ms, desired.lease.wait_ms))
 
 
 def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: LocalState, now_ms: int) -> bool:
@@ -191,9 +248,15 @@ def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: 
     return observed.known_disk == "consistent" and not observed.is_connected and now_ms < state.boot_wait_ends_ms
 
 
-def _plan_removal(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:
+def _plan_removal(
+    desired: DesiredReplica, observed: ObservedReplica | None, lease: ObservedLease, *, closed: bool
+) -> tuple[Step, ...]:
+    if desired.has_vm and closed:  # the removal would open the interfaces
+        return (SetLease("none", closed=True),) if lease.spec is None or lease.spec.role == "grant" else ()
     if desired.waits_for_other:
-        return ()
+        # That can take long, and other VMs may get the addresses of the deleted one.
+        is_unused = lease.spec is not None and lease.spec.closed and not (observed and observed.primary)
+        return (SetLease("none"),) if is_unused else ()
     if not desired.other_waits:
         return (Remove(),)
     is_current = (
@@ -218,7 +281,7 @@ def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: Lo
 
 
 def _plan_protection(
-    desired: DesiredReplica, observed: ObservedReplica, lease: ObservedLease, now_ms: int
+    desired: DesiredReplica, observed: ObservedReplica, lease: ObservedLease, now_ms: int, *, closed: bool
 ) -> tuple[Step, ...]:
     if not observed.primary:
         return (SetFencing(False),) if observed.fencing else ()
@@ -230,25 +293,50 @@ def _plan_protection(
         return (EndProtection(False), ResumeWrites()) if observed.suspended and desired.is_stopping else ()
     if desired.wants_protection and observed.has_current_secondary and lease.is_fresh(now_ms):
         if not desired.is_protected:
-            return (SetFencing(True), SetLease("enforce"), BeginProtection())
+            return (SetFencing(True), SetLease("enforce", closed), BeginProtection())
         if observed.fencing:
             return ()
     if desired.is_protected or observed.fencing or observed.suspended:
         # The guest waits, so its writes come first. If they are suspended again meanwhile, the next round sees it.
         # Then comes the lease, which may be about to end: changing DRBD's option takes seconds for hundreds of VMs.
-        lifts = (SetLease("request"),) if lease.spec is not None and lease.spec.role == "enforce" else ()
+        lifts = (SetLease("request", closed),) if lease.spec is not None and lease.spec.role == "enforce" else ()
         return (EndProtection(observed.is_connected), ResumeWrites(), *lifts, SetFencing(False))
     return ()
 
 
-def _plan_lease(desired: DesiredReplica, observed: ObservedReplica, lease: ObservedLease) -> tuple[Step, ...]:
+def _plan_closing(desired: DesiredReplica, lease: ObservedLease) -> tuple[Step, ...]:
+    spec = lease.spec or desired.lease
+    return (CloseInterfaces(spec),) if desired.closes_interfaces and not spec.closed else ()
+
+
+def _plan_lease(
+    desired: DesiredReplica, observed: ObservedReplica, lease: ObservedLease, *, closed: bool
+) -> tuple[Step, ...]:
+    if closed and observed.primary and not desired.has_vm:  # the old guest may still run here
+        return _plan_closing(desired, lease)
     role: LeaseRole = "none"
     if observed.fencing:
         role = "enforce"
     elif observed.is_connected and (desired.wants_protection or desired.is_protected):
         role = "request" if desired.has_vm else "grant"
-    is_set = (lease.spec or desired.lease) == msgspec.structs.replace(desired.lease, role=role)
-    return () if is_set else (SetLease(role),)
+    is_set = (lease.spec or desired.lease) == msgspec.structs.replace(desired.lease, role=role, closed=closed)
+    return () if is_set else (SetLease(role, closed),)
+
+
+def _plan_takeover(
+    desired: DesiredReplica, observed: ObservedReplica, state: LocalState, now_ms: int
+) -> tuple[Step, ...]:
+    """Take the disks from the old node, whether or not DRBD has noticed its failure.
+
+    A copy that is not up to date stays connected, or connects again, and is taken when it has caught up.
+    """
+    if not desired.is_taken_over or observed.primary or observed.disk != "up-to-date" or desired.is_handed_over:
+        return ()
+    is_in_doubt = desired.was_detached and not observed.is_compared
+    if is_in_doubt or state.applied is None or waits_after_boot(desired, observed, state, now_ms):
+        return ()
+    may_meet_primary = any(peer.primary or peer.connection == "connecting" for peer in observed.peers)
+    return (ConfirmTakeover(), *([Disconnect()] if may_meet_primary else []), Promote(False))
 
 
 def _plan_connection(
@@ -274,7 +362,8 @@ def _plan_promotion(
     if observed.primary or desired.is_handed_over:
         return ()
     if not desired.has_vm:
-        return (Promote(False),) if desired.has_two_primaries and observed.is_in_sync else ()
+        is_ready = observed.is_in_sync or (observed.is_compared and observed.peer_disk == "missing")
+        return (Promote(False),) if desired.has_two_primaries and is_ready else ()
     if desired.was_detached and not (observed.is_compared or desired.is_forced):
         return ()
     # After a boot with fencing, DRBD 9 cannot know whether the other node has taken over. The log does.
@@ -282,7 +371,7 @@ def _plan_promotion(
     if observed.disk != "up-to-date" and not force:
         return (SkipFirstSync(),) if desired.is_new and _is_empty_everywhere(desired, observed) else ()
     # The other node may have got another lease between the decision and now.
-    if not desired.is_new and lease.granted_left_ms(now_ms, desired.lease.wait_ms) > 0:
+    if not (desired.is_new or desired.closes_interfaces) and granted_left_ms(desired, lease, now_ms) > 0:
         return ()
     return (EndProtection(observed.is_connected), Promote(force))
 

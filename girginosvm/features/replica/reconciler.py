@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
@@ -85,18 +86,20 @@ class ReplicaReconciler:
                 queue.submit(subject, follow)
         observed = await self._observe(rows, queue)
         leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
-        is_changing = False
+        waits_s: list[float] = []
         for desired in rows.desired:
             with queue.isolate(f"VM {desired.name}"):
                 vm = desired.spec.vm
-                replica = observed.get(vm)
+                replica, lease = observed.get(vm), leases.get(vm, ObservedLease())
                 state = self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm), now_ms))
+                if desired.is_taken_over and not state.boot_wait_ends_ms:  # this host may have booted since it asked
+                    state.boot_wait_ends_ms = now_ms + plans.BOOT_WAIT_S * 1000
                 if replica is not None and replica.has_failed:
                     if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
                         queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
                 elif vm not in active:
                     state.failure = None
-                steps = plans.plan(desired, replica, leases.get(vm, ObservedLease()), state, now_ms)
+                steps = plans.plan(desired, replica, lease, state, now_ms)
                 if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                     queue.cancel(vm)  # a guest may be waiting for the new steps
                 elif vm not in active:
@@ -107,9 +110,8 @@ class ReplicaReconciler:
                         self._problems.pop(vm, None)
                 problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
                 self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue)
-                is_changing |= replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
-                is_changing |= now_ms < state.next_reconnect_ms
-        return _CHECK_INTERVAL_S if is_changing else None
+                waits_s += _waits_s(desired, replica, lease, state, now_ms)
+        return min(waits_s, default=None)
 
     async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
         """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
@@ -191,12 +193,23 @@ class ReplicaReconciler:
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 
+def _waits_s(
+    desired: DesiredReplica, replica: ObservedReplica | None, lease: ObservedLease, state: LocalState, now_ms: int
+) -> Iterator[float]:
+    """Yield the seconds after which a copy needs another round, although there may be no event."""
+    is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
+    if is_changing or now_ms < state.next_reconnect_ms:
+        yield _CHECK_INTERVAL_S
+    if desired.has_vm and (left_ms := plans.granted_left_ms(desired, lease, now_ms)) > 0:
+        yield left_ms / 1000
+
+
 def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: int) -> LocalState:
     """Return what a new process knows. Below feature level 3 it takes the last request for carried out."""
     return LocalState(
         applied_attempt=desired.attempt if desired.attach_requested is None else -1,
         failure=reported_failure(report.problem_code) if report else None,
-        # A VM that comes later was given to this node by a takeover or a migration, which has chosen this copy.
+        # A VM that comes later was given to this node by a user or a migration, which has chosen this copy.
         boot_wait_ends_ms=now_ms + plans.BOOT_WAIT_S * 1000 if desired.has_vm else 0,
     )
 

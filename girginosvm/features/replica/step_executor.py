@@ -15,6 +15,7 @@ import msgspec
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
@@ -71,9 +72,15 @@ async def _run_protection_step(context: NodeContext, desired: DesiredReplica, st
             await host.replicas.set_fencing(vm, enabled=enabled)
         case plans.ResumeWrites():
             await host.replicas.resume_writes(vm)
-        case plans.SetLease(role):
-            secret = context.decrypt(desired.spec.secret)
-            await host.leases.ensure(msgspec.structs.replace(desired.lease, role=role, secret=secret))
+        case plans.SetLease(role, closed):
+            await _set_lease(context, desired, msgspec.structs.replace(desired.lease, role=role, closed=closed))
+        case plans.CloseInterfaces(lease):
+            await _set_lease(context, desired, msgspec.structs.replace(lease, closed=True))
+        case plans.ConfirmTakeover():
+            if not await context.own_takeovers.confirms(vm, desired.epoch):
+                await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=False))
+        case plans.Disconnect():
+            await host.replicas.disconnect(vm)
         case plans.BeginProtection():
             # The copies are checked again, since their connection may have been lost before fencing was enabled.
             if any(replica.vm == vm and replica.has_current_secondary for replica in await host.replicas.observe()):
@@ -86,6 +93,18 @@ async def _run_protection_step(context: NodeContext, desired: DesiredReplica, st
             with contextlib.suppress(HostError, TimeoutError):
                 async with asyncio.timeout(_POWER_OFF_TIMEOUT_S):
                     await host.domains.power_off(vm, generation=_ANY_GENERATION)
+
+
+async def _set_lease(context: NodeContext, desired: DesiredReplica, lease: LeaseSpec) -> None:
+    await context.host.leases.ensure(msgspec.structs.replace(lease, secret=context.decrypt(desired.spec.secret)))
+    if desired.has_vm and not lease.closed:
+        _announce_opening(context)
+
+
+def _announce_opening(context: NodeContext) -> None:
+    """Let the VM's addresses be announced, and the history of its failover be completed."""
+    for feature in ("ipam", "ha"):
+        context.trigger(feature)
 
 
 async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool) -> None:
@@ -101,7 +120,7 @@ async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool
             "if VM {vm} was on another host that has failed, make sure that this host is off", vm=desired.name
         )
         raise HostError("replica-refused", phrase("{reason}; {advice}", reason=error.cause, advice=advice)) from error
-    context.trigger("vm")
+    context.hurry("vm")
 
 
 async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:
@@ -126,6 +145,7 @@ async def _remove(context: NodeContext, desired: DesiredReplica) -> None:
     vm = desired.spec.vm
     await context.host.replicas.remove(vm)
     await context.host.leases.remove(vm)
+    _announce_opening(context)
     for disk in () if desired.is_kept else desired.spec.disks:
         await context.host.volumes.remove(disk.backing)
     await context.propose(ReportReplicaRemoved(vm=vm, node=context.node))

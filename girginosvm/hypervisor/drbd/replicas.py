@@ -164,6 +164,16 @@ class DrbdReplicas:
         for disk in spec.disks if status.describe(spec, resource).suspended else ():
             self._check(spec, await run("drbdsetup", "resume-io", str(disk.minor)))
 
+    async def disconnect(self, vm: str) -> None:
+        """See ``Replicas``. Without ``--force``, DRBD would mark this copy as outdated, and the other host would write
+        on alone."""
+        applied = self._applied(vm)
+        result = await self._drbdadm(vm, "disconnect", "--force", vm) if applied else None
+        if result is None or result.code:  # DRBD 8.4 also fails when there is no connection
+            spec, resource = await self._require(vm)
+            if result and any(peer.connection != "off" for peer in status.describe(spec, resource).peers):
+                self._check(spec, result)
+
     async def reconnect(self, vm: str, *, discard_own_data: bool = False) -> None:
         """See ``Replicas``."""
         spec, resource = await self._require(vm)

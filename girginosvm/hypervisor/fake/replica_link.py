@@ -64,7 +64,8 @@ class FakeResource(msgspec.Struct):
     until it is 100 again) and the copies; ``up = False`` is a host that has lost power.
 
     DRBD 9 marks a copy that it detaches as outdated, if the volume still takes that write. DRBD 8.4 never does, and
-    neither does the fake unless ``marks_failed_copies`` is set.
+    neither does the fake unless ``marks_failed_copies`` is set. With ``notices_late``, a host takes a lost connection
+    for working until ``notice_loss``; ``unaware`` has what each such host has last seen of the other copy.
     """
 
     copies: dict[str, FakeCopy] = {}
@@ -73,6 +74,8 @@ class FakeResource(msgspec.Struct):
     sync_percent: int = 100
     generations: int = 0
     marks_failed_copies: bool = False
+    notices_late: bool = False
+    unaware: dict[str, FakeCopy] = {}
 
     def is_connected(self, node: str, other: str) -> bool:
         """Return whether these two copies are connected."""
@@ -119,6 +122,17 @@ class FakeResource(msgspec.Struct):
             copy.exposed = current[0].history[-1]
         return True
 
+    def notice_loss(self, node: str) -> None:
+        """Let a host act on the loss of its connection, as DRBD does after a timeout."""
+        self.unaware.pop(node, None)
+        copy = self.copies[node]
+        if not copy.primary or copy.disk != UP_TO_DATE:  # without data, requests fail instead of waiting
+            return
+        if copy.fencing:
+            copy.suspended = True
+        else:
+            self.begin_generation(node)
+
     def settle(self) -> None:
         """Connect, compare and copy, until nothing changes by itself."""
         for copy in self.copies.values():
@@ -140,14 +154,13 @@ class FakeResource(msgspec.Struct):
         reachable = not self.cut and one.up and other.up and one.connects and other.connects
         if pair in self.connected and not reachable:
             self.connected.remove(pair)
-            for node, copy in ((first, one), (second, other)):
-                copy.flushed = None  # the flush has ended by the time that DRBD notices the loss
-                if not copy.primary or copy.disk != UP_TO_DATE:  # without data, requests fail instead of waiting
-                    continue
-                if copy.fencing:
-                    copy.suspended = True
-                else:
-                    self.begin_generation(node)
+            one.flushed = other.flushed = None  # the flush has ended by the time that DRBD notices the loss
+            self.unaware = {
+                node: FakeCopy(primary=peer.primary or not (peer.up or self.copies[node].primary), disk=peer.disk)
+                for node, peer in ((first, other), (second, one))
+            }
+        if first in self.unaware or second in self.unaware:
+            self._settle_loss(pair, reachable=reachable)
         elif pair not in self.connected and reachable and one.secret == other.secret:
             for copy, peer in ((one, other), (other, one)):
                 if (
@@ -171,6 +184,15 @@ class FakeResource(msgspec.Struct):
             one.discards = other.discards = one.suspended = other.suspended = False
         elif pair in self.connected:
             self._sync(one, other)
+
+    def _settle_loss(self, pair: str, *, reachable: bool) -> None:
+        """A connection survives a gap that neither host has noticed."""
+        for node in list(self.unaware):
+            if not (self.notices_late and self.copies[node].up and self.copies[node].connects):
+                self.notice_loss(node)
+        if reachable and len(self.unaware) > 1:
+            self.unaware = {}
+            self.connected.append(pair)
 
     def _sync(self, one: FakeCopy, other: FakeCopy) -> None:
         """Copy the newer data to the other copy, as far as ``sync_percent`` allows."""

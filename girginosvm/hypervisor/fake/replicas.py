@@ -99,7 +99,9 @@ class FakeReplicas:
             copy, peers = resource.copies[spec.node], resource.peers(spec.node)
             if copy.primary:
                 return
-            if any(peer.primary and not (peer.two_primaries and copy.two_primaries) for peer in peers):
+            if spec.node in resource.unaware or any(
+                peer.primary and not (peer.two_primaries and copy.two_primaries) for peer in peers
+            ):
                 raise HostError("replica-refused", f"another host writes to the disks of {vm}")
             if not any(each.disk == UP_TO_DATE for each in (copy, *peers)):
                 if not force or copy.disk == MISSING:
@@ -146,6 +148,13 @@ class FakeReplicas:
             if resource.copies[spec.node].suspended:
                 resource.copies[spec.node].suspended = False
                 resource.begin_generation(spec.node)
+
+    async def disconnect(self, vm: str) -> None:
+        """See ``Replicas``."""
+        await self._state.apply_faults("replicas.disconnect")
+        spec = self._require(vm)
+        with _link(spec).edit() as resource:
+            resource.copies[spec.node].connects = False
 
     async def reconnect(self, vm: str, *, discard_own_data: bool = False) -> None:
         """See ``Replicas``."""
@@ -207,7 +216,7 @@ class FakeReplicas:
             copy, peers = resource.copies[spec.node], resource.peers(spec.node)
             if not copy.primary:
                 raise OSError(f"{vm}: Read-only file system")
-            if copy.suspended:
+            if copy.suspended or spec.node in resource.unaware:
                 raise BlockingIOError(f"{vm}: writes are suspended")
             is_written = resource.write(spec.node, content)
             if is_written and len(peers) + 1 < len(spec.nodes):
@@ -280,6 +289,8 @@ def _observe(spec: ReplicaSpec) -> ObservedReplica | None:
 
 
 def _observe_peer(spec: ReplicaSpec, resource: FakeResource, copy: FakeCopy, node: str) -> ObservedPeer:
+    if last := resource.unaware.get(spec.node):
+        return ObservedPeer(node=node, connection="connected", primary=last.primary, disk=last.disk)
     if not resource.is_connected(spec.node, node):
         connection = "connecting" if copy.connects else "off"
         return ObservedPeer(node=node, connection=connection, out_of_sync_bytes=copy.unsent_bytes)

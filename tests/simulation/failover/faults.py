@@ -9,7 +9,7 @@ from tests.support.member_records import FIRST, SECOND
 
 BETWEEN_NODES = ("drbd", "lease", "migration")
 _NEEDS_USER = """SELECT 1 FROM replica_found JOIN replica USING (vm, node)
-  WHERE problem_code = 'replica-detached' AND disk = 'missing' AND NOT attach_requested"""
+  WHERE problem_code = 'replica-detached' AND disk = 'missing' AND (NOT attach_requested OR ?)"""
 
 
 def isolate(node):
@@ -89,7 +89,8 @@ async def check_recovery(cluster, vm, *, replicated=True):
     """
 
     def has_recovered():
-        if cluster.value(_NEEDS_USER):
+        # A request from before the repair may have met the broken disk.
+        if cluster.value(_NEEDS_USER, cluster.now_s - repaired_s > 60):
             cluster.run(RecoverReplicas(vm=vm))
         running = [node.id for node in cluster.nodes if node.domain(vm)]
         return (
@@ -104,5 +105,5 @@ async def check_recovery(cluster, vm, *, replicated=True):
 
     repair(cluster)
     await cluster.run_for(1)
-    before = cluster.acknowledged[vm]
+    before, repaired_s = cluster.acknowledged[vm], cluster.now_s
     await cluster.wait_until(has_recovered, 300)

@@ -57,6 +57,7 @@ class SimulatedCluster:
         self._loop = asyncio.get_running_loop()
         self._loop.datagram_delays = self._datagram_delays
         self._contact_s, self._away, self._commits = {}, set(), []
+        self._notice_s, self._lost_s = {}, {}
         self.engine.furnish()
         for member, name in ((FIRST, "first"), (SECOND, "second"), (THIRD, "third")):
             add_member(self.engine, member, name)
@@ -86,6 +87,20 @@ class SimulatedCluster:
             with link.edit() as resource:
                 resource.cut = "drbd" in self.cuts
 
+    def notice_losses_late(self, first_s, second_s):
+        """From now on, the DRBD of each node takes this long to notice a lost connection. Its writes wait meanwhile."""
+        self._notice_s = {FIRST: first_s, SECOND: second_s}
+        for link in self.links.values():
+            link.read().notices_late = True
+
+    def _run_drbd_timeouts(self):
+        unaware = [(vm, node) for vm, link in self.links.items() for node in link.read().unaware]
+        self._lost_s = {key: self._lost_s.get(key, self.now_s - TICK_S) for key in unaware}
+        for (vm, node), lost_s in self._lost_s.items():
+            if self.now_s - lost_s >= self._notice_s[node]:
+                with self.links[vm].edit() as resource:
+                    resource.notice_loss(node)
+
     def reaches_leader(self, node):
         present = [each for each in self.nodes if each.is_on and each.id not in self.cuts]
         return node in present and len(present) + self.witness_is_on >= 2
@@ -96,16 +111,16 @@ class SimulatedCluster:
         return self.engine.run(command, node=node)
 
     def submit(self, node, command):
-        """Returns a task that ends with the command's problem, or None."""
+        """Returns a task that ends with the command's problem, or its result."""
 
         async def commit():
             await asyncio.sleep(self.commit_delay_s(command))
             try:
-                self.run(command, node.id)
+                result = self.run(command, node.id)
             except Problem as problem:
                 return problem
             self.count_step(node, type(command).__name__)
-            return None
+            return result
 
         self._commits.append(asyncio.create_task(commit()))
         return self._commits[-1]
@@ -159,6 +174,7 @@ class SimulatedCluster:
         while not condition():
             assert self.now_s < end_s, f"not reached in {seconds} s\n{self.describe()}"
             await asyncio.sleep(TICK_S)
+            self._run_drbd_timeouts()
             self._run_leader()
             self._run_guests()
             for vm in self.acknowledged:
@@ -233,7 +249,7 @@ class SimulatedCluster:
         newest = max((int(copy.content or 0) for copy in copies), default=last)
         if newest == last - 1 and any(copy.has_lost_cache and not copy.up for copy in copies):
             self.acknowledged[vm] = newest  # the write was only in that cache, so nothing could have saved it
-        elif newest < last:
+        elif newest < last and self.value("SELECT 1 FROM vm_disk WHERE vm = ? AND path GLOB '/dev/drbd*'", vm):
             self.violation = self.violation or f"the only current copy is gone at {self.now_s:.2f}"
 
 

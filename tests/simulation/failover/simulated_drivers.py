@@ -81,6 +81,13 @@ class SimulatedMigrations(FakeMigrations):
     async def prepare_target(self, spec):
         await self._state.apply_faults("migrations.prepare_target")
 
+    def _switch_disks(self, spec, used):
+        node = self._node
+        for old, new in spec.disks.items():
+            if old.startswith("/dev/drbd") and old in used:
+                node.files[new.path] = int(node.replicas.read(spec.vm) or 0)
+        super()._switch_disks(spec, used)
+
     async def _send(self, spec):
         target = self._node.cluster.other(self._node)
         agent = target.agent

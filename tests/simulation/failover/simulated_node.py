@@ -8,7 +8,7 @@ import io
 import shutil
 from types import SimpleNamespace
 
-from girginosvm.core.errors import NoQuorum, OutcomeUnknown
+from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
@@ -56,6 +56,7 @@ RECONCILERS = (
 )
 READS = ("observe", "read_variables", "problem", "progress", "facts", "networks")
 COMMIT_TIMEOUT_S = 3
+CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
 
 
 class _SlowDriver:
@@ -95,7 +96,7 @@ class _CheckedNeighbours(FakeNeighbours):
 
 
 class SimulatedNode:
-    """It is also its own clock, which begins at the boot, and is up to 5 % too fast or too slow."""
+    """It is also its own clock, which begins at the boot, and is 8.3 % too fast or too slow, or right."""
 
     def __init__(self, cluster, node_id, root):
         self.cluster, self.id, self._root = cluster, node_id, root
@@ -106,7 +107,7 @@ class SimulatedNode:
         self.domains, self.replicas = FakeDomains(self.state), FakeReplicas(self.state)
         self.frame_filter = FakeFrameFilter(self.state, self)
         self.files = {}  # the counter on each disk that is not replicated, by path
-        self.agent = self.guard = None
+        self.agent = self.guard = self.context = None
         self.is_on = True
         self.agent_hangs = False
         self.wall_offset_ms = 0
@@ -117,10 +118,10 @@ class SimulatedNode:
         self._database = SqliteStateMachine(root / "state.db", REGISTRY, self._log, incarnation="test")
         self._reader = sqlite.open_reader(root / "state.db")
         self._controllers = ControllerManager(self._log)
-        self._booted_s, self._clock_rate = -100, cluster.random.uniform(0.95, 1.05)
+        self._booted_s, self.clock_rate = -100, cluster.random.choice((1 - CLOCK_ERROR, 1, 1 + CLOCK_ERROR))
 
     def monotonic_ms(self):
-        return int((self.cluster.now_s - self._booted_s) * self._clock_rate * 1000)
+        return int((self.cluster.now_s - self._booted_s) * self.clock_rate * 1000)
 
     def wall_ms(self):
         return START_MS + int(self.cluster.now_s * 1000) + self.wall_offset_ms
@@ -132,6 +133,13 @@ class SimulatedNode:
         self.agent = self.agent or asyncio.create_task(self._run_agent())
         guard = Guard(self.lease_files, self.frame_filter, self, self._log, self.shutdown)
         self.guard = self.guard or asyncio.create_task(guard.run())
+
+    def accuse(self, node, seconds=1):
+        """Let the fast rule apply to another node for a while, whether or not that one has failed."""
+        if self.agent and (context := self.context):
+            context.silent_nodes[node.id] = 800
+            context.hurry("ha")
+            asyncio.get_running_loop().call_later(seconds, context.silent_nodes.pop, node.id, None)
 
     def kill(self, process):
         if task := getattr(self, process):
@@ -200,7 +208,7 @@ class SimulatedNode:
             facts=FakeFacts(self.state),
         )
         self._controllers = controllers = ControllerManager(self._log)
-        context = NodeContext(
+        self.context = context = NodeContext(
             handlers=REGISTRY.handlers,
             node=self.id,
             node_name=self.id,
@@ -213,6 +221,7 @@ class SimulatedNode:
             log=self._log,
             progress={},
             trigger=controllers.trigger,
+            hurry=controllers.hurry,
         )
         async with asyncio.TaskGroup() as group:
             controllers.start(group, [create(context) for create in RECONCILERS])
@@ -235,5 +244,6 @@ class SimulatedNode:
         if not commit.done() or not self.cluster.reaches_leader(self) or self.cluster.is_cut(f"{self.id} log"):
             raise OutcomeUnknown("outcome-unknown", "no answer from the leader")
         self.catch_up()
-        if problem := commit.result():
-            raise problem
+        if isinstance(result := commit.result(), Problem):
+            raise result
+        return result

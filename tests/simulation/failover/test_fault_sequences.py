@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 from functools import cache, partial
@@ -92,6 +93,14 @@ async def cause_random_faults(cluster):
         with contextlib.suppress(Problem):
             cluster.run(random.choice(requests))
 
+    def cause_short_gap():
+        node, before, loop = random.choice(cluster.nodes), set(cluster.cuts), asyncio.get_running_loop()
+        isolate(node)
+        new = cluster.cuts - before
+        loop.call_later(random.choice((0.3, 0.8, 1.2, 2, 3)), lambda: cluster.set_cuts(cluster.cuts - new))
+        loop.call_later(random.choice((0.2, 0.8, 1.5)), cluster.other(node).accuse, node)
+
+    cluster.notice_losses_late(*random.choices((0, 1, 1.5, 3), k=2))
     actions = {
         **{name: partial(fault, cluster) for name, fault in FAULTS.items()},
         "repair": partial(repair, cluster),
@@ -99,8 +108,10 @@ async def cause_random_faults(cluster):
         "repair-links": lambda: cluster.set_cuts(link for link in sorted(cluster.cuts) if random.random() < 0.5),
         "repair-witness": lambda: setattr(cluster, "witness_is_on", True),
         "request": send_request,
+        "false-alarm": lambda: (node := random.choice(cluster.nodes)).accuse(cluster.other(node)),
+        "short-gap": cause_short_gap,
     }
-    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12]
+    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12, 10, 6]
     for name in random.choices(list(actions), weights, k=25):
         cluster.steps.append(f"{cluster.now_s:.2f} {name}")
         actions[name]()

@@ -142,7 +142,7 @@ def test_protected_vm_leaves_a_host_that_has_booted_without_drbd():
         vm = await create_written_vm(cluster)
         await boot_without_drbd(cluster, vm)
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 60)
-        assert cluster.reasons(vm) == ["start-failed"]
+        assert cluster.reasons(vm) == ["failover"]  # by the slow rule
 
     simulate(scenario)
 

@@ -11,6 +11,7 @@ SENT_BY_NODES = {
     *("ReportTargetReady", "CompleteMigration", "EndMigration", "ReportLeftover", "MoveVmAway", "BringVmBack"),
     "ReportKeptCopy",
     *("ReportReplica", "ReportReplicaRemoved", "ReportProtected", "ReportUnprotected", "DecideFailover"),
+    "ReportNetworkOpen",
 }
 
 # By the reason. A name in lower case stands for all commands of that feature.

@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.closed_interfaces import wait_for_old_guest
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
 from girginosvm.features.uefi import transfer as uefi
@@ -127,6 +128,7 @@ class StepExecutor:
                 # Disks that are kept may be encrypted with a key in the TPM.
                 await domains.undefine(vm.id, generation=generation, keep_tpm=vm.deletion == "keep")
             case plans.RemoveFiles(paths):
+                await wait_for_old_guest(self._context, vm.id)  # the deletion frees its addresses
                 await self._remove_files(vm, paths)
 
     async def _define(self, vm: DesiredVm) -> None:

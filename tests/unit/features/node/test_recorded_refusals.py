@@ -17,7 +17,7 @@ from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHungGuest
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
-from girginosvm.features.ha.failover import DecideFailover
+from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen
 from girginosvm.features.ha.policy_commands import ReportHaSettings
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
@@ -117,6 +117,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportNetworkGap": lambda: ReportNetworkGap(node=NODE, silent_node="n2", gap_ms=500),
     "ForgetNetworkGaps": lambda: ForgetNetworkGaps(node=NODE),
     "ReportHaSettings": lambda: ReportHaSettings(node=NODE, policy=Policy(armed=True)),
+    "ReportNetworkOpen": lambda: ReportNetworkOpen(vm="v", node=NODE),
     "DecideFailover": lambda: DecideFailover(vm="v", node=NODE, epoch=0, disk="", connected=False, lease_left_ms=0),
     "DescribeMember": lambda: ReportMember(
         member="11111111-2222-7333-8444-555555555555", name="h1", address="192.0.2.10:1995", api="192.0.2.10:1996"

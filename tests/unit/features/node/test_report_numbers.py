@@ -38,6 +38,7 @@ UNNUMBERED = {
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it
+    "ReportNetworkOpen",  # only the first one counts
     "ReportDeadAfter",  # is repeated until the database has it
     "ReportNetworkGap",  # the longest one counts
     "ReportGuestProbe",  # is repeated until the database has it

@@ -1,0 +1,45 @@
+"""Tells the replica reconciler of the takeovers that this process has just asked for.
+
+A node becomes the primary only after an entry of its own, so that an old database starts nothing. The answer to
+``DecideFailover`` is such an entry, and saves a second one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import Final
+
+from girginosvm.core.clock import Clock
+
+# An older answer proves nothing: a user can take a VM from a node that has been unreachable for a few seconds.
+_VALID_MS: Final = 3000
+
+
+class OwnTakeovers:
+    """The database can show a takeover before its answer has arrived, so a request is known from its beginning."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._requests: dict[str, tuple[int, int, asyncio.Future[bool]]] = {}  # epoch, time and answer, by VM
+
+    async def ask(self, vm: str, epoch: int, proposal: Awaitable[object]) -> None:
+        """Wait for the proposal of a decision about a VM whose replicated disks have this epoch."""
+        answer: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._requests[vm], is_taken = (epoch, self._clock.monotonic_ms(), answer), False
+        try:
+            result = await proposal
+            is_taken = getattr(result, "value", result) == {"action": "failover"}
+        finally:
+            answer.set_result(is_taken)
+            if not is_taken:
+                self._requests.pop(vm, None)
+
+    async def confirms(self, vm: str, epoch: int) -> bool:
+        """Return whether the log has just given this process the VM, and so begun this epoch. It says so only once."""
+        if vm not in self._requests:
+            return False
+        asked_epoch, asked_ms, answer = self._requests.pop(vm)
+        until_ms = asked_ms + _VALID_MS
+        await asyncio.wait([answer], timeout=max(0, until_ms - self._clock.monotonic_ms()) / 1000)
+        return answer.done() and answer.result() and asked_epoch + 1 == epoch and self._clock.monotonic_ms() < until_ms

@@ -88,7 +88,9 @@ def test_unanswered_probes_keep_few_sockets(lab):
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
-@pytest.mark.parametrize("addresses", [("", ""), ("fd00:9::1", "fd00:9::2")], ids=["ipv4", "ipv6"])
+@pytest.mark.parametrize(
+    "addresses", [("", ""), pytest.param(("fd00:9::1", "fd00:9::2"), marks=pytest.mark.soak)], ids=["ipv4", "ipv6"]
+)
 def test_probes_pass_firewalld_and_leave_no_entries(new_lab, addresses):
     lab = new_lab(2, cluster_addresses=addresses)
     first, second = lab.nodes

@@ -24,6 +24,9 @@ const ORDER = [
 export const vmCopy = (row) => row.copies.find((copy) => copy.role === "primary");
 export const otherCopy = (row) => row.copies.find((copy) => copy.role === "secondary");
 
+/** The copies that belong together, without those that were replaced. */
+const presentCopies = (row) => [vmCopy(row), otherCopy(row)].filter(Boolean);
+
 /** Whether only the last known state of a copy is known. */
 export function isCopyStale(copy) {
   const member = memberOf(copy.node);
@@ -49,12 +52,12 @@ export function replicaState(row) {
   if (operation?.kind === "vm.replicate") return "preparing"; // the VM does not use the copies yet
   if (own && isCopyStale(own)) return cluster.problemSince ? "unknown" : "host-failed";
   if (operation || (!own && !other)) return "removing";
-  if (row.copies.some((copy) => copy.problem)) return "failed";
+  if (presentCopies(row).some((copy) => copy.problem)) return "failed";
   if (!own || !other) return "single-copy";
-  const connections = row.copies.map((copy) => copy.connection);
+  const connections = presentCopies(row).map((copy) => copy.connection);
   if (connections.includes("off")) return "differing";
   if (isCopyStale(other) || connections.includes("connecting")) return "disconnected";
-  const disks = row.copies.map((copy) => copy.disk);
+  const disks = presentCopies(row).map((copy) => copy.disk);
   if (disks.includes("missing")) return "preparing";
   return disks.every((disk) => disk === "up-to-date") ? "in-sync" : "syncing";
 }
@@ -66,7 +69,7 @@ export const replicaRank = (row) => ORDER.indexOf(replicaState(row));
 export const replicaNeedsAttention = (row) => replicaRank(row) <= ORDER.indexOf("single-copy");
 
 /** How much of the copy that is being written is up to date. */
-export const syncedPercent = (row) => Math.min(...row.copies.map((copy) => copy.synced_percent));
+export const syncedPercent = (row) => Math.min(100, ...presentCopies(row).map((copy) => copy.synced_percent));
 
 /** The node that can run a VM whose own node is unreachable; empty if there is none. */
 export function takeoverNode(row) {
@@ -109,7 +112,7 @@ function problemText(copy) {
 /** What the state means for this VM, or what to do next. */
 export function replicaText(row) {
   const state = replicaState(row);
-  const failed = row.copies.find((copy) => copy.problem);
+  const failed = presentCopies(row).find((copy) => copy.problem);
   const values = { node: vmCopy(row)?.node, other: otherCopy(row)?.node };
   if (state === "failed") return problemText(failed);
   if (state === "syncing" && dependsOnOther(row)) return t("replica.own-syncing", values);

@@ -32,6 +32,11 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # The IP address at which other nodes reach this one; empty: the first address of the host.
     address: str = ""
     raft_port: Port = 1995
+    # The IP address of this host in a separate network for replicated disks; empty: none.
+    replication_address: str = ""
+    # The resync of a disk keeps the first rate while its guest is busy, and never exceeds the second one.
+    resync_min_mib_s: Annotated[int, msgspec.Meta(ge=1, le=4096)] = 20
+    resync_max_mib_s: Annotated[int, msgspec.Meta(ge=1, le=4096)] = 100
     # The ports between nodes accept the addresses of members only.
     members_only: bool = True
     # Where a center answers a CA that issues a certificate. CAs connect to port 80 (RFC 8555, 8.3), which may be
@@ -244,7 +249,7 @@ def _convert(name: str, value: Any) -> Any:
             longest = f"{bounds.le // 3600}h" if bounds.le >= 3600 else f"{bounds.le // 60}m"
             expected = f"a duration from {bounds.ge}s to {longest}"
         converted = number if number is not None and bounds.ge <= number <= bounds.le else None
-    elif name == "address":
+    elif name in ("address", "replication_address"):
         expected, converted = "an IP address such as 192.0.2.1", _to_address(value)
     elif name == "bind":
         expected, converted = "an IP address of this host, or 0.0.0.0 for all addresses", _to_address_or_name(value)

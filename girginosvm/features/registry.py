@@ -45,6 +45,8 @@ FEATURES: Final = (
     "ha_settings",
     "liveness",
     "guest_probe",
+    "reprotection",
+    "replication_network",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

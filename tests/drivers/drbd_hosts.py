@@ -24,7 +24,7 @@ class DrbdReplicaHost(ReplicaHost):
 
     def __init__(self, node: ReplicaNode, machine: KernelHost) -> None:
         super().__init__(node)
-        self.machine = machine
+        self.machine, self.other_address = machine, machine.address
         self.replicas = cast(Replicas, RemoteReplicas(machine.address, machine.switch.new_socket))
         start_service(machine, machine.address)
 

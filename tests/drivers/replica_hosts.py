@@ -26,6 +26,7 @@ class ReplicaHost(ABC):
     """One of the two hosts."""
 
     replicas: Replicas
+    other_address: str  # on another network than that of ``node``
     poll_s = 0.05
 
     def __init__(self, node: ReplicaNode) -> None:
@@ -140,6 +141,7 @@ class FakeReplicaHost(ReplicaHost):
         state = FakeHostState(directory / f"{node.id}.json")
         self._volumes = FakeVolumes(state)
         self._state = state
+        self.other_address = f"198.51.100.{node.number + 1}"
         self.replicas = self._fake = FakeReplicas(state)
 
     async def create_volume(self, path: str, size_bytes: int) -> None:
@@ -160,13 +162,12 @@ class FakeReplicaHost(ReplicaHost):
         FakeDomains(self._state).kill(spec.vm)
 
     async def fail_disk(self, spec: ReplicaSpec) -> None:
-        with ReplicaLink(spec.vm, spec.port).edit() as resource:
+        with ReplicaLink(spec.vm).edit() as resource:
             resource.detach(self.node.id)
 
     async def lose_power(self) -> None:
         for replica in await self.replicas.observe():
-            port = self._state.section("replicas")[replica.vm]["port"]
-            with ReplicaLink(replica.vm, port).edit() as resource:
+            with ReplicaLink(replica.vm).edit() as resource:
                 resource.copies[self.node.id].up = False
 
     async def start(self) -> None:
@@ -184,13 +185,13 @@ class FakeReplicaHosts(ReplicaHosts):
         self.second = FakeReplicaHost(ReplicaNode("n2", 1, "192.0.2.2"), directory)
 
     def cut(self, spec: ReplicaSpec) -> None:
-        with ReplicaLink(spec.vm, spec.port).edit() as resource:
+        with ReplicaLink(spec.vm).edit() as resource:
             resource.cut = True
 
     def restore(self, spec: ReplicaSpec) -> None:
-        with ReplicaLink(spec.vm, spec.port).edit() as resource:
+        with ReplicaLink(spec.vm).edit() as resource:
             resource.cut = False
 
     def slow_sync(self, spec: ReplicaSpec, *, slow: bool) -> None:
-        with ReplicaLink(spec.vm, spec.port).edit() as resource:
+        with ReplicaLink(spec.vm).edit() as resource:
             resource.sync_percent = 40 if slow else 100

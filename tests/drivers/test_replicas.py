@@ -13,6 +13,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.parsing.units import MIB
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
@@ -236,6 +237,44 @@ async def test_copy_works_alone_until_there_is_another(hosts: ReplicaHosts) -> N
         await one.replicas.demote(vm)
         await other.replicas.promote(vm)
         assert await other.read(second) == "written alone"
+
+
+async def test_copy_is_replaced_by_one_with_another_secret_port_and_address(hosts: ReplicaHosts) -> None:
+    """The second host plays the third one, too. At last both hosts change to their other network."""
+    first, second = await create_empty(hosts)
+    vm, one, other = first.vm, hosts.first, hosts.second
+    await one.replicas.skip_first_sync(vm)
+    await one.replicas.promote(vm)
+    await one.write(first, "before")
+    third = msgspec.structs.replace(other.node, id="n3")
+    changes = {"nodes": (one.node, third), "port": first.port + 100, "secret": "battery staple"}
+    first = msgspec.structs.replace(first, **changes)
+    await one.replicas.ensure(first)
+    await other.wait_for(vm, lambda replica: not is_connected(replica), "the end of the connection")
+    await one.write(first, "written alone")
+    await other.replicas.remove(vm)
+
+    disk = msgspec.structs.replace(second.disks[0], backing=f"{hosts.directory}/{vm}-new.raw")
+    await other.create_volume(disk.backing, backing_bytes(DISK_BYTES))
+    second = msgspec.structs.replace(second, node=third.id, disks=(disk,), **changes)
+    await other.replicas.ensure(second)
+    await other.wait_for(vm, are_equal, "the new copy")
+
+    moved = tuple(
+        msgspec.structs.replace(node, address=host.other_address)
+        for node, host in zip(first.nodes, (one, other), strict=True)
+    )
+    first, second = (msgspec.structs.replace(spec, nodes=moved, resync_max_mib_s=500) for spec in (first, second))
+    await other.replicas.ensure(second)
+    await one.wait_for(vm, lambda replica: not is_connected(replica), "the end of the connection")
+    await one.write(first, "on the way")
+    await one.replicas.ensure(first)
+    await other.wait_for(vm, are_equal, "equal copies on the other network")
+    await one.replicas.demote(vm)
+    await other.replicas.promote(vm)
+    assert await other.read(second) == "on the way"
+    for host in (other, one):
+        await host.replicas.remove(vm)
 
 
 async def test_two_hosts_write_only_while_allowed(hosts: ReplicaHosts) -> None:

@@ -200,6 +200,9 @@ CREATE TABLE node (
   kernel TEXT NOT NULL, os TEXT NOT NULL, libvirt TEXT NOT NULL, qemu TEXT NOT NULL, acceleration TEXT NOT NULL,
   acceleration_reason TEXT NOT NULL, firmwares TEXT NOT NULL, addresses TEXT NOT NULL, reported_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER reprotection_node_back AFTER DELETE ON node_away BEGIN
+  DELETE FROM reprotection_hold WHERE vm IN (SELECT vm FROM replica WHERE node = old.node AND removing = 0);
+END;
 CREATE TABLE node_away (node TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_capability (
   node TEXT PRIMARY KEY, capabilities TEXT NOT NULL, huge_bytes INTEGER NOT NULL
@@ -298,6 +301,7 @@ CREATE TABLE released_address (
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX released_address_time ON released_address (at_ms);
+CREATE TABLE replacement_policy (id INTEGER PRIMARY KEY CHECK (id = 1), after_s INTEGER NOT NULL) STRICT;
 CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM former_node WHERE vm = old.vm AND node = old.node;
 END;
@@ -308,6 +312,12 @@ END;
 CREATE TRIGGER replica_added AFTER INSERT ON replica WHEN new.booked = 1 BEGIN
   INSERT INTO pool_load SELECT pool, new.node, sum(size_bytes) FROM replica_disk WHERE vm = new.vm GROUP BY pool
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER replica_address_added AFTER INSERT ON replica BEGIN
+  INSERT INTO replica_address SELECT new.vm, node, address FROM replication_address WHERE node = new.node;
+END;
+CREATE TRIGGER replica_address_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM replica_address WHERE vm = old.vm AND node = old.node;
 END;
 CREATE TRIGGER replica_booking_changed AFTER UPDATE OF booked ON replica WHEN new.booked <> old.booked BEGIN
   INSERT INTO pool_load SELECT pool, new.node, (new.booked - old.booked) * sum(size_bytes) FROM replica_disk
@@ -321,6 +331,11 @@ CREATE TRIGGER replica_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM replica_found WHERE vm = old.vm AND node = old.node;
   DELETE FROM replica_disk WHERE vm = old.vm AND NOT EXISTS (SELECT 1 FROM replica WHERE vm = old.vm);
   DELETE FROM replica_set WHERE vm = old.vm AND NOT EXISTS (SELECT 1 FROM replica WHERE vm = old.vm);
+END;
+CREATE TRIGGER replica_marks_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM replica_replaced WHERE vm = old.vm AND node = old.node;
+  DELETE FROM replica_incomplete WHERE vm = old.vm AND node = old.node;
+  DELETE FROM replica_diverged WHERE vm = old.vm AND node = old.node;
 END;
 CREATE TRIGGER reserve_copy_added AFTER INSERT ON replica BEGIN
   DELETE FROM node_reserve WHERE node IN (new.node);
@@ -364,10 +379,14 @@ CREATE TABLE replica (
   PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX replica_node ON replica (node, vm);
+CREATE TABLE replica_address (
+  vm TEXT NOT NULL, node TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (vm, node)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE replica_disk (
   vm TEXT NOT NULL, n INTEGER NOT NULL, minor INTEGER NOT NULL UNIQUE, pool TEXT NOT NULL, backing TEXT NOT NULL,
   size_bytes INTEGER NOT NULL, PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE replica_diverged (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
 CREATE TRIGGER ha_promoted AFTER INSERT ON replica_found WHEN new.is_primary = 1 BEGIN
   UPDATE ha_decision SET promoted_at_ms = new.at_ms WHERE action = 'failover' AND promoted_at_ms = 0
     AND number = (SELECT max(number) FROM ha_decision WHERE vm = new.vm)
@@ -376,7 +395,12 @@ END;
 CREATE TABLE replica_found (
   vm TEXT NOT NULL, node TEXT NOT NULL, is_primary INTEGER NOT NULL, disk TEXT NOT NULL, connection TEXT NOT NULL,
   synced_percent INTEGER NOT NULL, changed_bytes INTEGER NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL,
-  at_ms INTEGER NOT NULL, peer_disk TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, node)
+  at_ms INTEGER NOT NULL, peer_disk TEXT NOT NULL DEFAULT '', peer TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, node)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE replica_incomplete (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
+CREATE TABLE replica_replaced (
+  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, secret TEXT NOT NULL, waits INTEGER NOT NULL,
+  PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER failback_vm_deleted AFTER DELETE ON replica_set BEGIN
   DELETE FROM failback_vm WHERE vm = old.vm;
@@ -384,15 +408,23 @@ END;
 CREATE TRIGGER ha_vm_deleted AFTER DELETE ON replica_set BEGIN
   DELETE FROM ha_vm WHERE vm = old.vm;
 END;
+CREATE TRIGGER reprotection_copy_replaced AFTER UPDATE OF port ON replica_set BEGIN
+  DELETE FROM reprotection_hold WHERE vm = new.vm;
+END;
+CREATE TRIGGER reprotection_set_deleted AFTER DELETE ON replica_set BEGIN
+  DELETE FROM reprotection_hold WHERE vm = old.vm;
+END;
 CREATE TABLE replica_set (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL, port INTEGER NOT NULL,
   secret TEXT NOT NULL, attempt INTEGER NOT NULL, discards TEXT NOT NULL, forced TEXT NOT NULL,
   protected INTEGER NOT NULL DEFAULT 0, epoch INTEGER NOT NULL DEFAULT 0, wrote_alone INTEGER NOT NULL DEFAULT 0
 , verifiable INTEGER NOT NULL DEFAULT 0, absent_voters TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
+CREATE TABLE replication_address (node TEXT PRIMARY KEY, address TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE report (
   node TEXT NOT NULL, subject TEXT NOT NULL, sequence INTEGER NOT NULL, PRIMARY KEY (subject, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX report_node ON report (node);
+CREATE TABLE reprotection_hold (vm TEXT PRIMARY KEY, code TEXT NOT NULL, reason TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE request (
   request_id TEXT PRIMARY KEY, actor TEXT NOT NULL, key TEXT, digest BLOB NOT NULL, outcome BLOB NOT NULL,
   at_ms INTEGER NOT NULL
@@ -476,6 +508,9 @@ CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
 END;
 CREATE TRIGGER pinning_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_pinning WHERE vm = old.id;
+END;
+CREATE TRIGGER replaced_copies_orphaned AFTER DELETE ON vm BEGIN
+  UPDATE replica_replaced SET waits = 0 WHERE vm = old.id;
 END;
 CREATE TRIGGER replicated_vm_deleted AFTER DELETE ON vm BEGIN
   UPDATE replica SET removing = 1, keeps = 1 WHERE vm = old.id AND removing = 0;

@@ -294,9 +294,9 @@ def count_reported_voters(node: Node) -> int:
 
 def resource_of(vm: str) -> ReplicaLink:
     """The connection of a VM's copies. ``run_pair`` gives its nodes a temporary directory of their own."""
-    name, directory = f"girginosvm-replica-{vm}-*.json", Path(tempfile.gettempdir())
+    name, directory = f"girginosvm-replica-{vm}.json", Path(tempfile.gettempdir())
     (path,) = (*directory.glob(name), *directory.glob(f"gvm-*/{name}"))
-    link = ReplicaLink(vm, 0)
+    link = ReplicaLink(vm)
     link.path = path
     return link
 

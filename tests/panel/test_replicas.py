@@ -188,3 +188,19 @@ def test_pages_and_dialogs_are_accessible(open_page: Any, daemon: Any, width: in
         violations += check(page, f"replicas-{name}-dialog-{look}")
         page.keyboard.press("Escape")
     assert violations == []
+
+
+def test_standby_node_is_changed_and_the_replaced_copy_does_not_count(open_page: Any, daemon: Any) -> None:
+    replicate(daemon, ON_N1, "n2")
+    page = open_page(f"#/machines/{ON_N1}/disks")
+    page.get_by_role("button", name="Change standby node…").click()
+    dialog = page.get_by_role("alertdialog")
+    expect(dialog.get_by_label("Node").locator("option").first).to_have_text("n3")
+    expect(dialog).to_contain_text("The copy on n2 is deleted only then.")
+    dialog.get_by_role("button", name="Make new copy").click()
+    expect(dialog).to_have_count(0)
+    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
+    replicate(daemon, ON_N1, "n2", role="replaced", disk="outdated", connection="", synced_percent=0)
+    replicate(daemon, ON_N1, "n3", disk="inconsistent", synced_percent=45)
+    expect(page.locator(".replicas .status-note")).to_contain_text("45 %")
+    expect(page.locator(".replicas .lines")).to_contain_text("kept until the new copy is complete")

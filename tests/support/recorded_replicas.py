@@ -24,6 +24,8 @@ from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
+from girginosvm.features.replication_network.commands import ReportReplicationAddress
+from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ReportVm
@@ -64,6 +66,7 @@ def record_replicas(log: LogRecorder, vm: str, fast: str) -> None:
     _fail_over(log, vm)
     _report_variables(log, vm)
     _lose_own_copy(log, vm)
+    _change_network(log, vm)
     log.run(UnprepareVm(vm=vm))
     log.run(CompleteMigration(vm=vm, node=NODE, generation=_generation(log, vm)))
     _confirm(log, vm, NODE)
@@ -144,6 +147,13 @@ def _lose_own_copy(log: LogRecorder, vm: str) -> None:
     log.run(RecoverReplicas(vm=vm))
     log.run(ReportReplica(disk="up-to-date", **state))
     log.run(ReportKeptCopy(vm=vm, node=NODE, is_current=True))  # without an effect, since the VM exists
+
+
+def _change_network(log: LogRecorder, vm: str) -> None:
+    """The copies move to a replication network and back. No copy is lost, so none is replaced."""
+    for node, address in ((NODE, "10.20.0.1"), (OTHER, "10.20.0.2"), (NODE, "")):
+        log.run(ReportReplicationAddress(node=node, address=address), node=node)
+    log.run(ReplaceLostCopy(vm=vm, node=NODE, secret="sealed:1:y"))
 
 
 def _report_variables(log: LogRecorder, vm: str) -> None:

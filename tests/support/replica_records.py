@@ -9,6 +9,7 @@ from girginosvm.features.ha.policy_commands import ArmHa
 from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.replica.protection import ReportProtected
 from girginosvm.features.replica.reports import ReportReplica
+from girginosvm.features.replica.service import other_node
 from girginosvm.features.vm.reports import ReportVm
 from girginosvm.features.vm.service import get_vm
 from tests.support.feature_engine import Engine
@@ -35,6 +36,7 @@ def report_copy(engine: Engine, vm: str, node: str, **fields: Any) -> None:
     state = {"is_primary": get_vm(engine.reader, vm).node == node, "disk": "up-to-date", "connection": "connected"}
     state |= fields
     state.setdefault("peer_disk", "up-to-date" if state["connection"] == "connected" else "unknown")
+    state.setdefault("peer", other_node(engine.reader, vm, node))
     engine.run(ReportReplica(vm=vm, node=node, **state), node=node)
 
 

@@ -36,8 +36,9 @@ class ReleasedAddress(msgspec.Struct, frozen=True, kw_only=True):
 class TrackingSpec(msgspec.Struct, frozen=True, kw_only=True):
     """How a node tracks connections. ``max_connections`` is the limit of an interface; 0: none.
 
-    ``address`` is this node's in the cluster, and ``nodes`` has those of the others. ``released`` has at least the
-    addresses that were released since the last time.
+    ``address`` is this node's in the cluster, and ``nodes`` has those of the others. ``replication_address`` and
+    ``replication_nodes`` are the same for the replication network. ``released`` has at least the addresses that were
+    released since the last time.
     """
 
     interfaces: tuple[TrackedInterface, ...] = ()
@@ -45,6 +46,8 @@ class TrackingSpec(msgspec.Struct, frozen=True, kw_only=True):
     max_connections: int = 0
     address: str = ""
     nodes: tuple[str, ...] = ()
+    replication_address: str = ""
+    replication_nodes: tuple[str, ...] = ()
     api_port: int = 1996
     raft_port: int = 1995
     center_port: int = 1996  # that of the API, unless the node is a center

@@ -32,6 +32,9 @@ class ReplicaSpec(msgspec.Struct, frozen=True, kw_only=True):
     secret: str  # both sides prove that they know it
     disks: tuple[ReplicaDisk, ...]
     verifiable: bool = False  # the copies can be compared; DRBD does not connect hosts that differ in this
+    # A resync runs at least this fast while the guest uses the disks, and at most this fast, in MiB/s.
+    resync_min_mib_s: int = 20
+    resync_max_mib_s: int = 100
 
 
 class ObservedPeer(msgspec.Struct, frozen=True, kw_only=True):

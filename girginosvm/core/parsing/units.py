@@ -64,6 +64,17 @@ def parse_dead_after_ms(text: str) -> int:
     raise ValueError(f"{text!r} is neither a duration from 500ms to 1h, with its unit, nor off; examples: 800ms, 5s")
 
 
+def parse_replace_after_s(text: str) -> int:
+    """Return the seconds of ``30m`` or ``2h``, and 0 for ``off``. Raises ValueError."""
+    _check_length(text)
+    if fold_case(text) == "off":
+        return 0
+    with contextlib.suppress(ValueError):
+        if 60 <= (duration_s := parse_duration_s(text)) <= 30 * 86_400:
+            return duration_s
+    raise ValueError(f"{text!r} is neither a duration from 1m to 30d nor off; examples: 30m, 2h")
+
+
 def parse_size(text: str, unit: int, *, default_factor: int = 0) -> int:
     """Return ``text`` as a whole number of ``unit``: with MIB, both ``8GiB`` and ``8192`` are 8192.
 

@@ -85,6 +85,7 @@ MESSAGES: Final = {
     "ha.uefi-postponed": "{standby} lacks the latest UEFI variables for up to a minute: the guest changes them often",
     "ha.uefi-outdated": "{standby} may lack the VM's latest UEFI variables: {why}",
     "ha.network-gap": "a failover waits for {dead_after_ms} ms, because node {name} did not answer for {gap_ms} ms",
+    "ha.no-replacement": "the VM gets no new copy of its disks: {why}",
     "ha.no-migration": "the processor of {standby} allows no live migration of this guest",
     "ha.same-domain": "its standby node {standby} is in the same failure domain, {domain}",
     "ha.no-quorum": "the cluster would have no quorum, so no VM is taken over",

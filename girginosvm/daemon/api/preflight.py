@@ -9,7 +9,7 @@ import asyncio
 import secrets
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -37,8 +37,6 @@ from girginosvm.hypervisor.storage import pool_directory
 from girginosvm.hypervisor.storage.mirror_catalogue import find_image
 from girginosvm.hypervisor.storage.mirror_client import is_trusted, validate_source
 from girginosvm.state.reader import Reader
-
-_REPLICA_SECRET_BYTES: Final = 24  # DRBD takes at most 63 characters
 
 
 async def check_user_data(command: CreateVm, _: Actor) -> Command:
@@ -109,7 +107,7 @@ async def create_replicas(command: PrepareVm, _: Actor) -> Command:
         vm=command.vm,
         target=command.target,
         failover_only=command.failover_only,
-        secret=secrets.token_hex(_REPLICA_SECRET_BYTES),
+        secret=secrets.token_hex(replicas.SECRET_BYTES),
     )
 
 

@@ -40,6 +40,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     pools: tuple[facts.PoolReport, ...] = ()
     pool_directories: tuple[str, ...] = ()
     replication: facts.Replication | None = None
+    replication_network: facts.ReplicationNetwork | None = None
     failover: facts.Failover | None = None
     failed_networks: tuple[facts.Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()
@@ -72,6 +73,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             ),
             pool_directories=storage.pool_directories(reader, node),
             replication=_replication_facts(reader, node),
+            replication_network=replication_network_facts(reader, node, config.replication_address),
             failover=failover_facts(reader, host_stats.system_uuid()),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             networks_without_dns=_networks_without_dns(reader, context),
@@ -122,6 +124,19 @@ async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:
     copies = replicas.names_of_vms_with_copy(reader, node)
     return facts.Replication(len(copies), replicas.names_of_separated_vms(reader, node)) if copies else None
+
+
+def replication_network_facts(reader: Reader, node: str, address: str) -> facts.ReplicationNetwork | None:
+    """Return how a node can use its setting ``replication_address``; None if that is empty."""
+    if not address:
+        return None
+    others = reader.mapping(
+        "SELECT m.name, ifnull(a.address, '') FROM member m LEFT JOIN replication_address a ON a.node = m.id "
+        "WHERE witness = 0 AND m.id <> ? ORDER BY m.name",
+        (node,),
+    )
+    outside = tuple(name for name, other in others.items() if not other or (":" in other) != (":" in address))
+    return facts.ReplicationNetwork(address, address in nodes.addresses(reader, node), outside)
 
 
 def failover_facts(reader: Reader, system_uuid: str) -> facts.Failover | None:

@@ -152,6 +152,7 @@ class Doctor:
             ports=self._check_ports(status, tables.center_bind),
             pools=tables.pools,
             replication=await self._check_replication(tables.replication),
+            replication_network=tables.replication_network,
             failover=tables.failover,
             fast_failover=await fast_failover_facts(self._context),
             failed_networks=tables.failed_networks,

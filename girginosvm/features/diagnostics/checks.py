@@ -9,6 +9,7 @@ from girginosvm.features.diagnostics import cluster_checks as cluster
 from girginosvm.features.diagnostics import node_checks as node
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.probe_checks import check_probes
+from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.diagnostics.responses import Check, State
 
 CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
@@ -29,6 +30,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_orphan_domains,
     node.check_pools,
     node.check_replication,
+    check_replication_network,
     cluster.check_failover,
     check_probes,
     node.check_networks,

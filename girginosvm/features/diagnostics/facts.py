@@ -155,6 +155,14 @@ class Replication(msgspec.Struct, frozen=True):
     next_boot_problem: str = ""  # what the kernel of the next boot lacks
 
 
+class ReplicationNetwork(msgspec.Struct, frozen=True):
+    """The setting ``replication_address``. ``nodes_outside`` have none, or one of the other IP version."""
+
+    address: str
+    is_on_host: bool
+    nodes_outside: tuple[str, ...]
+
+
 class Failover(msgspec.Struct, frozen=True):
     """The running VMs with replicated disks. ``hosted_by``: the node on which this node is itself a VM."""
 
@@ -210,6 +218,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     orphan_domains: tuple[OrphanDomain, ...] | None = None  # the running ones first
     pools: tuple[PoolReport, ...] = ()
     replication: Replication | None = None  # None: this node has no replicated disks
+    replication_network: ReplicationNetwork | None = None  # None: this node has no address there
     failover: Failover | None = None  # None: the cluster has no replicated disks
     fast_failover: FastFailover | None = None  # None: failover is off
     failed_networks: tuple[Network, ...] | None = None

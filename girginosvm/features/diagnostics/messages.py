@@ -109,6 +109,10 @@ MESSAGES: Final = {
     "replication.next-boot": "after the next reboot, this node could not use its replicated disks: {why}",
     "replication.separated": "the copies of the disks of these VMs are not equal: {names}; another node cannot take "
     "them over without a loss",
+    "replication-network.missing": "this host does not have its replication_address {address}, so that is not used",
+    "replication-network.partial": "these nodes have no replication_address of the same IP version, so disks are "
+    "replicated to them over the other network: {names}",
+    "replication-network.ok": "disks are replicated from the address {address}",
     "replication.ok": "copies of disks on this node: {count}; all are up to date",
     "failover.nested": "this node is a VM on node {node}; if that host fails, the cluster loses two votes",
     "failover.off": "VMs have replicated disks, but automatic failover is off",
@@ -202,6 +206,7 @@ ADVICE: Final = {
     "--nvram {domain}",
     "machines.unknown-off": "girginosvm vm adopt {id}; or, if it is not needed: virsh undefine --nvram {domain}",
     "machines.more": "virsh list --all",
+    "replication-network": "check the setting replication_address, and the addresses of the host: ip address",
     "replication": "girginosvm drbd status; girginosvm explain drbd-unavailable",
     "failover": "girginosvm ha status",
     "failover.off": "girginosvm ha arm",

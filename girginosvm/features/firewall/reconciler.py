@@ -71,6 +71,7 @@ class FirewallReconciler:
         "replica",
         "member",
         "center",
+        "replication_address",
     )
     resync_s = 15.0
 

@@ -50,6 +50,7 @@ def load_tracking(
     )
     releases = reader.load(_Release, _RELEASES, (max(released_from_ms, reader.log_time_ms - _LONGEST_IDLE_MS),))
     bind = reader.value("SELECT bind FROM center WHERE node = ?", (node,)) or ""
+    replication = reader.mapping("SELECT node, address FROM replication_address ORDER BY node")
     return TrackingSpec(
         interfaces=interfaces,
         released=tuple(
@@ -59,6 +60,8 @@ def load_tracking(
         max_connections=settings.max_connections,
         address=routing.address,
         nodes=routing.nodes,
+        replication_address=replication.pop(node, ""),
+        replication_nodes=tuple(replication.values()),
         api_port=settings.port,
         raft_port=settings.raft_port,
         center_port=parse_host_port(bind)[1] if is_host_port(bind) else settings.port,

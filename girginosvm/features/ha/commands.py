@@ -16,7 +16,7 @@ from girginosvm.features.migration.disks import target_path
 from girginosvm.features.migration.start import start_disk_copy
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.features.replica import creation
+from girginosvm.features.replica import creation, replacement
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.options import get_options
@@ -47,7 +47,11 @@ FailoverOnly = Annotated[
 class PrepareVm(Command, frozen=True, kw_only=True):
     """Both nodes then have every write (DRBD, protocol C). If the VM's host fails, the VM starts on the other one: by
     itself after `ha arm`, otherwise with `drbd promote`. A running VM keeps running meanwhile, and pauses for a moment
-    at the end. If a node with a copy was removed from the cluster, the same command creates another copy."""
+    at the end.
+
+    For a VM that is replicated already, the command makes a new second copy: on the node that --target names, or on any
+    if the standby node is unreachable or was removed. The VM is not protected until that copy is up to date. The old
+    one is deleted only then."""
 
     vm: VmRef
     target: Target = ""
@@ -79,8 +83,8 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
-        if replicas.replica_nodes(tx, self.vm) == (row.node,):
-            return self._add_copy(tx, row)
+        if self._replaces_copy(tx, row):
+            return start_new_copy(tx, row, self._choose_standby(tx, row), secret=self.secret, event="vm.replicas-asked")
         replicas.require_no_replicas(tx, row)
         if get_options(tx, self.vm).tpm:
             detail = phrase(
@@ -114,8 +118,9 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         A failover only boots the VM there, but the standby node is also the only target of a migration. So its
         processor must allow a live migration, unless ``failover_only`` is set.
         """
+        avoid = replacement.replaced_nodes(tx, self.vm)
         try:
-            return choose_standby(tx, row, target=self.target, live=not self.failover_only)
+            return choose_standby(tx, row, target=self.target, live=not self.failover_only, avoid=avoid)
         except Conflict as conflict:
             if conflict.code != "cpu-incompatible" or self.failover_only:
                 raise
@@ -125,22 +130,30 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             )
             raise Conflict("cpu-incompatible", conflict.cause, hint=hint) from conflict
 
-    def _add_copy(self, tx: Tx, row: Vm) -> OperationStarted:
-        """Replace a copy whose node was removed from the cluster. The VM's node sends all data to the new copy."""
-        second = self._choose_standby(tx, row)
-        creation.replace_copy(tx, row, second)
-        names = replicas.replica_names(tx, self.vm)
-        tx.event("vm.replicas-asked", "vm", self.vm, event_text("vm.replicas-asked", name=row.name, nodes=names))
-        operation = operations.start(
-            tx,
-            kind="vm.replicate",
-            resource="vm",
-            subject_id=f"{row.id} copy",
-            name=row.name,
-            node=second,
-            generation=1,
-        )
-        return OperationStarted(row.id, operation, row.node)
+    def _replaces_copy(self, tx: Tx, row: Vm) -> bool:
+        """Return whether the VM has replicated disks, and is to get a new second copy."""
+        return replicas.replica_nodes(tx, self.vm) == (row.node,) or self._leaves_standby(tx, row)
+
+    @since(level=3, before=lambda command, tx, row: False)
+    def _leaves_standby(self, tx: Tx, row: Vm) -> bool:
+        """Return whether the standby node gives its copy up. Raises the reason if the VM's own one is not enough."""
+        standby = replicas.other_node(tx, self.vm, row.node)
+        if not replicas.uses_replicas(tx, self.vm) or self.target in (row.node, standby):
+            return False
+        if not (self.target or tx.one("SELECT 1 FROM node_away WHERE node = ?", (standby,))):
+            return False
+        replacement.require_usable_source(tx, row)
+        return True
+
+
+def start_new_copy(tx: Tx, row: Vm, second: str, *, secret: str, event: str) -> OperationStarted:
+    """Give a VM with replicated disks a new second copy on the node ``second``. Its own node sends all data there."""
+    replacement.replace_standby(tx, row, second, secret=secret)
+    tx.event(event, "vm", row.id, event_text(event, name=row.name, nodes=replicas.replica_names(tx, row.id)))
+    operation = operations.start(
+        tx, kind="vm.replicate", resource="vm", subject_id=f"{row.id} copy", name=row.name, node=second, generation=1
+    )
+    return OperationStarted(row.id, operation, row.node)
 
 
 @action(
@@ -196,7 +209,9 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
         if not replicas.uses_replicas(tx, self.vm):
             raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
         old = nodes.node_name(tx, row.node)
-        if not nodes.unreachable_name(tx, row.node) and not _has_lost_its_copy(tx, row):
+        fallback = replacement.fallback_node(tx, row)
+        has_failed = _has_lost_its_copy(tx, row) or (fallback and _is_off_with_failed_copy(tx, row))
+        if not nodes.unreachable_name(tx, row.node) and not has_failed:
             raise SafetyCheckFailed(
                 "node-answers",
                 phrase("VM {name} stays on node {node}, which is online", name=row.name, node=old),
@@ -206,9 +221,11 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
                     name=row.name,
                 ),
             )
-        other = next((node for node in replicas.replica_nodes(tx, self.vm) if node != row.node), "")
-        _require_separated(tx, row, other, force=self.force)
-        state = _state_of_copy(tx, self.vm, other)
+        standby = replicas.other_node(tx, self.vm, row.node)
+        other = fallback or standby
+        if not (fallback and has_failed):
+            _require_separated(tx, row, standby, force=self.force)
+        state = "outdated" if fallback else _state_of_copy(tx, self.vm, other)
         if not other or (not self.force and state not in ("up-to-date", "consistent")):
             where = nodes.node_name(tx, other) if other else phrase("another node")
             raise SafetyCheckFailed(
@@ -223,7 +240,10 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
                     "repair {old} if possible; --force uses this copy as it is, without the VM's later writes", old=old
                 ),
             )
+        if fallback:
+            replacement.restore(tx, row, fallback)
         result = take_over(tx, row, other, kind="vm.promote", force=self.force)
+        replacement.mark_diverged(tx, self.vm, row.node)
         names = {"name": row.name, "node": nodes.node_name(tx, other), "old": old}
         tx.event("vm.promoted", "vm", self.vm, event_text("vm.promoted", **names))
         return result
@@ -236,6 +256,13 @@ def _has_lost_its_copy(tx: Tx, row: Vm) -> bool:
     No guest can run there, and the node needs an entry of the log before one does.
     """
     return replicas.is_copy_down(tx, row.id, row.node)
+
+
+def _is_off_with_failed_copy(tx: Tx, row: Vm) -> bool:
+    """Return whether a VM has no guest, and cannot get one on its node since its copy there has had an error."""
+    observed = find_observed(tx, row.id)
+    has_guest = observed is not None and observed.state in ("running", "paused")
+    return not has_guest and replicas.is_detached(tx, row.id, row.node)
 
 
 @since(level=3)

@@ -9,7 +9,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.parsing.units import parse_dead_after_ms
+from girginosvm.core.parsing.units import parse_dead_after_ms, parse_replace_after_s
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.guest_probe import service as guest_probes
@@ -18,7 +18,8 @@ from girginosvm.features.ha.policy import change_policy, change_vm, load_node_po
 from girginosvm.features.ha.responses import VmFailoverSettings
 from girginosvm.features.liveness import service as liveness
 from girginosvm.features.node import service as nodes
-from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms
+from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms, replace_after_s
+from girginosvm.features.replica.replacement import set_replace_after
 from girginosvm.features.reserve.service import SCOPE_HELP, Scope, load_scope, set_scope
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -27,11 +28,13 @@ from girginosvm.state.versions import since
 class ArmedPolicy(Policy, frozen=True, kw_only=True):
     """The settings after `ha arm`. A host counts as failed after ``dead_after_ms`` of silence (0: only after
     ``stale_after_s``), and its VMs get their network ``lease_wait_ms`` after the failure. ``reserve``: the failure
-    for which memory is kept free. All three are missing below feature level 3."""
+    for which memory is kept free. ``replace_after_s``: how long a standby node may be unreachable until its copies are
+    replaced; 0: for ever. All four are missing below feature level 3."""
 
     dead_after_ms: int = 0
     lease_wait_ms: int = 0
     reserve: Scope = "none"
+    replace_after_s: int = 0
 
 
 @action(
@@ -64,14 +67,24 @@ class ArmHa(Command, frozen=True, kw_only=True):
     reserve: Annotated[
         Scope | None, field(f"{SCOPE_HELP} At first it is node. Without this option it stays as it is.", since=2)
     ] = None
+    replace_after: Annotated[
+        str,
+        field(
+            "How long a standby node may be unreachable until its VMs get new copies on other nodes: from 1m to 30d, "
+            "or off. At first it is 30m. Without this option it stays as it is.",
+            max_length=32,
+            since=2,
+        ),
+    ] = ""
 
     def validate(self) -> None:
-        """Raise Invalid if ``dead_after`` is no time."""
-        try:
-            if self.dead_after:
-                parse_dead_after_ms(self.dead_after)
-        except ValueError as error:
-            raise Invalid("request-invalid", str(error), errors=(field_error("/dead_after", str(error)),)) from error
+        """Raise Invalid if ``dead_after`` or ``replace_after`` is no time."""
+        for name, parse in (("dead_after", parse_dead_after_ms), ("replace_after", parse_replace_after_s)):
+            try:
+                if text := getattr(self, name):
+                    parse(text)
+            except ValueError as error:
+                raise Invalid("request-invalid", str(error), errors=(field_error(f"/{name}", str(error)),)) from error
 
     def apply(self, tx: Tx) -> Policy:
         count = len(tx.all("SELECT id FROM member WHERE state = 'member' ORDER BY id"))
@@ -100,11 +113,14 @@ def _apply_options(tx: Tx, command: ArmHa, policy: Policy) -> Policy:
         liveness.set_dead_after(tx, wanted_ms)
     if command.reserve:
         set_scope(tx, command.reserve)
+    if command.replace_after:
+        set_replace_after(tx, parse_replace_after_s(command.replace_after))
     return ArmedPolicy(
         **msgspec.structs.asdict(policy),
         dead_after_ms=dead_after_ms(tx),
         lease_wait_ms=lease_wait_ms(tx),
         reserve=load_scope(tx),
+        replace_after_s=replace_after_s(tx),
     )
 
 

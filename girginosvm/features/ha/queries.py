@@ -71,6 +71,11 @@ def with_cause(reader: Reader, row: WatchedVm, reason: Message) -> Message:
     return message("ha.problem", node=row.node_name, why=report["problem"]) if report else reason
 
 
+def _replacement_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
+    reasons = reader.column("SELECT reason FROM reprotection_hold WHERE vm = ?", (row.id,))
+    return [message("ha.no-replacement", why=[msgspec.json.decode(reason, type=Message)]) for reason in reasons]
+
+
 def _migration_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
     guest, standby = (
         processors.guest_processor(reader, get_vm(reader, row.id)),
@@ -110,6 +115,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
             *uefi.standby_warnings(reader, row.id, row.standby_name),
             *_migration_warnings(reader, row),
             *gaps,
+            *_replacement_warnings(reader, row),
             *_domain_warnings(reader, row),
         ]
         times = None if reasons else expected_times(reader, row.id)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from girginosvm.core.texts.messages import Message
@@ -29,14 +29,15 @@ from girginosvm.state.versions import since
 _UNAVAILABLE_POOL: Final = "SELECT problem FROM pool_found WHERE pool = ? AND node = ? AND capacity_bytes = 0"
 
 
-def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool) -> str:
+def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool, avoid: Collection[str] = ()) -> str:
     """Choose the node for the second copy, and book the VM's dedicated cores there. Raises the reason if there is none.
 
-    ``live`` says that the guest must be able to migrate to it.
+    ``live`` says that the guest must be able to migrate to it. A node of ``avoid`` is chosen only if no other one fits.
     """
     members = group_members_by_node(tx, vm.project, vm.anti_affinity)
     result = place(tx, vm, members, reserved=reserve.kept_from_copy(tx, vm.node), target=target, live=live)
-    standby = _best_standby(tx, vm, [candidate.node for candidate in result.candidates if not candidate.code])
+    suitable = [candidate.node for candidate in result.candidates if not candidate.code]
+    standby = _best_standby(tx, vm, [node for node in suitable if node not in avoid] or suitable)
     pinnings.book(tx, vm.id, standby, pinnings.demand_of(tx, vm))
     return standby
 

@@ -28,7 +28,16 @@ class LivenessReconciler:
     """Probes and reports are work of its queue, so that neither waits for the other."""
 
     name = "liveness"
-    watched_tables = ("replica_set", "replica", "member", "member_vote", "ha_policy", "liveness_policy", "network_gap")
+    watched_tables = (
+        "replica_set",
+        "replica",
+        "member",
+        "member_vote",
+        "ha_policy",
+        "liveness_policy",
+        "network_gap",
+        "replication_address",
+    )
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

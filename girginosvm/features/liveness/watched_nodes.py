@@ -23,11 +23,18 @@ class WatchedNodes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def probe_paths(reader: Reader, node: str) -> dict[str, tuple[ProbePath, ...]]:
-    """Return the paths from a node to each other member."""
+    """Return the paths from a node to each other member, also on the replication network if both are in it."""
     rows = reader.mapping("SELECT id, address FROM member WHERE state = 'member' ORDER BY id")
     addresses = {member: parse_host_port(address)[0] for member, address in rows.items()}
     own = addresses.pop(node, None)
-    return {member: (ProbePath(own, address),) for member, address in addresses.items()} if own else {}
+    paths: dict[str, tuple[ProbePath, ...]] = (
+        {member: (ProbePath(own, address),) for member, address in addresses.items()} if own else {}
+    )
+    second = reader.mapping("SELECT node, address FROM replication_address ORDER BY node")
+    for member in paths.keys() & second.keys() if node in second else ():
+        if (":" in second[member]) == (":" in second[node]):
+            paths[member] += (ProbePath(second[node], second[member]),)
+    return paths
 
 
 def load_watched_nodes(reader: Reader, node: str) -> WatchedNodes:

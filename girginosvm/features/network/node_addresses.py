@@ -27,6 +27,7 @@ def all_node_addresses(reader: Reader) -> tuple[str, ...]:
     texts = [address for address, _ in member_endpoints(reader)]
     for node in reader.column("SELECT id FROM node ORDER BY id"):
         texts += nodes.addresses(reader, node)
+    texts += reader.column("SELECT address FROM replication_address ORDER BY node")
     for network in all_networks(reader):
         texts += (network.gateway, network.gateway6) if network.kind in ("nat", "routed") else ()
     addresses = set()

@@ -24,6 +24,7 @@ from girginosvm.state.reader import Reader
 _SQL: Final = f"""
 SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_bytes, ifnull(load.vcpus, 0) AS vcpus,
   ifnull((SELECT bytes FROM ({RESERVED_SQL}) kept WHERE kept.node = node.id), 0) AS failover_bytes,
+  ifnull((SELECT address FROM replication_address WHERE node = node.id), '') AS replication_address,
   ifnull(node_domain.domain, '') AS domain, ifnull(said.release, '') AS release, ifnull(said.level, 0) AS level, CASE
     WHEN {UNRESPONSIVE_SQL} OR node.id IN (SELECT value FROM json_each(?)) THEN 'silent'
     ELSE ifnull((SELECT CASE holder WHEN 'person' THEN 'cordoned' WHEN 'drain' THEN 'draining' ELSE holder END
@@ -56,6 +57,7 @@ class _ListedNode(records.Node, frozen=True, kw_only=True):
 
     state: str
     domain: str
+    replication_address: str
     vms: int
     vcpus: int
     used_bytes: int
@@ -104,6 +106,7 @@ def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcesso
         acceleration_said=acceleration_message,
         firmwares=msgspec.json.decode(row.firmwares),
         addresses=msgspec.json.decode(row.addresses),
+        replication_address=row.replication_address,
         release=row.release,
         level=row.level,
         heard=heard,

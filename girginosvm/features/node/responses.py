@@ -48,6 +48,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     acceleration_said: Message | None
     firmwares: list[str]
     addresses: list[str]
+    replication_address: str = ""
     release: str
     level: int
     heard: bool

@@ -47,9 +47,9 @@ UNRESPONSIVE_SQL: Final = f"""((SELECT count(*) FROM node) > 1 AND (
   node.reported_at_ms < (SELECT at_ms FROM machine_state) - {REPORT_TIMEOUT_MS}))"""
 
 
-def addresses(reader: Reader, node: str) -> tuple[str, ...]:
+def addresses(db: Database, node: str) -> tuple[str, ...]:
     """Return the IP addresses that a node has reported. There are none before its first report."""
-    row = find_node(reader, node)
+    row = find_node(db, node)
     return _TEXT_LIST.decode(row.addresses) if row else ()
 
 

@@ -14,6 +14,11 @@ _ONLY_CURRENT_COPY: Final = Block(
     where=f"node = ?1 AND {IS_NEEDED}",
     level=3,
 )
+_KEPT_COPY: Final = Block(
+    phrase("it keeps the earlier copy of the disks of these VMs until their new one is complete"),
+    hint=phrase("try again when girginosvm drbd status shows both copies as up-to-date"),
+    where="node = ?1 AND waits",
+)
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -42,6 +47,10 @@ MANIFEST: Final = Feature(
             join=Copy(where="node = (SELECT node FROM vm WHERE id = vm)"),
         ),
         Holding("replica_set", vm=Keep(), join=Copy(store=joining.store_set), sealed=("secret",)),
+        # These rows go with the row of their copy.
+        Holding("replica_replaced", vm=Keep(), node=(_KEPT_COPY, Keep()), sealed=("secret",)),
+        Holding("replica_incomplete", vm=Keep(), node=Keep()),
+        Holding("replica_diverged", vm=Keep(), node=Keep()),
         Holding("replica_found", vm=Keep(), node=Keep()),
         Holding(
             "replica_disk",
@@ -67,6 +76,9 @@ MANIFEST: Final = Feature(
         "vm.copy-restored": "the copy of the disks of VM {name} on {node} is up to date again",
         "vm.copies-retained": "the copy of the deleted VM {name} on {node} may lack writes, so the one on {other} is "
         "retained, too",
+        "vm.old-copy-restored": "the replacement of the copy of VM {name} on {node} was taken back: the VM needs it",
+        "vm.old-copy-retained": "the replaced copy of VM {name} on {node} may have writes that no other one has, so it "
+        "becomes a retained disk",
         "vm.copies-differ": "the copies of the disks of VM {name} on {nodes} differ, and one has to be chosen",
     },
 )

@@ -1,6 +1,6 @@
 """Inserts the rows of the replicated disks of a VM. Triggers book their space on the second node."""
 
-from girginosvm.features.replica.service import end_protection, free_minor, free_port
+from girginosvm.features.replica.service import free_minor, free_port
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -37,12 +37,3 @@ def insert_copies(tx: Tx, vm: str, first: str, second: str) -> None:
     """Let two nodes create their copies. ``first`` is the VM's own node."""
     for number, node in enumerate((first, second)):
         tx.insert("replica", vm=vm, node=node, number=number, removing=0, keeps=0, booked=number)
-
-
-def replace_copy(tx: Tx, vm: VmView, second: str) -> None:
-    """Give a VM that has only the copy on its own node a new one on the node ``second``."""
-    port = free_port(tx, vm.node, second)
-    end_protection(tx, vm.id)
-    tx.execute("UPDATE replica_set SET port = ? WHERE vm = ?", (port, vm.id))
-    number = 1 - tx.value("SELECT number FROM replica WHERE vm = ? ORDER BY node", (vm.id,))
-    tx.insert("replica", vm=vm.id, node=second, number=number, removing=0, keeps=0, booked=1)

@@ -60,6 +60,11 @@ def lease_wait_ms(db: Database) -> int:
     return min(_FAST_LEASE_WAIT_MS, stale_after_ms) if chosen_dead_after_ms(db) else stale_after_ms
 
 
+def replace_after_s(db: Database) -> int:
+    """Return how long a standby node may be unreachable until its copies are replaced; 0: for ever."""
+    return int(db.value("SELECT after_s FROM replacement_policy WHERE id = 1") or 0)
+
+
 def has_enough_nodes(db: Database) -> bool:
     """Whether the cluster can keep its quorum when one more node fails. Otherwise protection would only do harm: no VM
     could fail over, and each would wait for its writes when its standby node fails."""

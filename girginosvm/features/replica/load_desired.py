@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.service import routed_addresses
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.addresses import replication_addresses
 from girginosvm.features.replica.failover_policy import Policy, has_enough_nodes, lease_wait_ms, load_policy
 from girginosvm.features.replica.plan import DesiredReplica
 from girginosvm.features.replica.records import ObservedCopy, ReplicaSet
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.versions import since
+
+_OTHER_COPY: Final = (
+    "SELECT * FROM replica WHERE vm = ?1 AND node <> ?2 "
+    "AND NOT (removing AND node IN (SELECT node FROM replica_replaced WHERE vm = ?1))"
+)
 
 
 class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
@@ -29,6 +38,8 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     moves: bool
     is_handed_over: bool
     stops: bool
+    is_replaced: bool
+    is_restorable: bool
     awaits_promotion: bool
     attach_requested: bool | None = None
     undecided: bool = False
@@ -68,12 +79,13 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         _OwnCopy,
         "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
+        "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable, "
         "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
         "ifnull((SELECT action = 'failover' AND promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL FROM ha_decision d "
         "WHERE d.vm = r.vm ORDER BY d.number DESC LIMIT 1), 0) AS awaits_promotion "
         "FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
-        "LEFT JOIN vm_handover o ON o.vm = r.vm "
+        "LEFT JOIN vm_handover o ON o.vm = r.vm LEFT JOIN replica_replaced old ON old.vm = r.vm AND old.node = r.node "
         "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? ORDER BY r.vm",
         (context.node,),
     )
@@ -91,6 +103,12 @@ def _closes_interfaces(reader: Reader) -> bool:
     return True
 
 
+def _with_port_of(host: str, member_address: str) -> str:
+    """Return an address of the replication network with the port of Raft, on which leases are exchanged there too."""
+    port = parse_host_port(member_address)[1]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy, wait_ms: int) -> DesiredReplica:
     vm = row.vm
     # After a recovery of the cluster, the other copy can be on a node that is no longer a member.
@@ -106,18 +124,22 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         "WHERE vm = ? ORDER BY n",
         (vm,),
     )
+    addresses, settings = replication_addresses(reader, vm), context.settings
+    second = {copy.node: _with_port_of(addresses[copy.node], copy.address) for copy in copies if copy.node in addresses}
     spec = ReplicaSpec(
         vm=vm,
         node=context.node,
-        nodes=tuple(ReplicaNode(copy.node, copy.number, copy.api) for copy in copies),
+        nodes=tuple(ReplicaNode(copy.node, copy.number, second.get(copy.node, copy.api)) for copy in copies),
         port=row.port,
         secret=row.secret,
         disks=tuple(
             ReplicaDisk(disk.n, disk.minor, context.host_path(disk.backing), disk.size_bytes) for disk in disks
         ),
         verifiable=row.verifiable,
+        resync_min_mib_s=min(settings.resync_min_mib_s, settings.resync_max_mib_s),
+        resync_max_mib_s=settings.resync_max_mib_s,
     )
-    other = reader.load_one(_OtherCopy, "SELECT * FROM replica WHERE vm = ? AND node <> ?", (vm, context.node))
+    other = None if row.is_replaced else reader.load_one(_OtherCopy, _OTHER_COPY, (vm, context.node))
     # The end of a migration chooses the copy of the VM's node. That choice does not count once this copy has failed.
     is_needed = row.vm_node != context.node and other is not None and other.detached
     lease = LeaseSpec(
@@ -125,6 +147,8 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         role="none",
         address=next((copy.address for copy in copies if copy.node == context.node), ""),
         peer_address=next((copy.address for copy in copies if copy.node != context.node), ""),
+        second_address=second.get(context.node, ""),
+        second_peer_address=next((address for node, address in second.items() if node != context.node), ""),
         secret="",
         taps=tuple(reader.column("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
         routed=routed_addresses(reader, vm),
@@ -135,7 +159,9 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         spec=spec,
         pools=tuple(context.host_path(disk.pool_path) for disk in disks),
         name=row.name,
-        is_removed=row.removing,
+        is_removed=row.removing or row.is_replaced,
+        is_replaced=row.is_replaced,
+        is_restorable=row.is_restorable,
         is_kept=row.keeps,
         has_vm=row.vm_node == context.node,
         has_two_primaries=row.moves,

@@ -146,6 +146,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     if the one that is retained has all the data. ``other_is_behind``: the log knows that the other copy lacks writes.
     ``is_taken_over``: a failover has given the VM to this node, which has not reported itself as the primary yet.
     ``stale_after_ms``: the longest wait of a lease that this node may have granted before its boot.
+    ``is_replaced``: this copy no longer belongs to the others (``replacement.py``). ``is_restorable``: it is kept.
     """
 
     spec: ReplicaSpec
@@ -171,6 +172,8 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     waits_for_other: bool = False
     other_waits: bool = False
     other_is_behind: bool = False
+    is_replaced: bool = False
+    is_restorable: bool = False
     closes_interfaces: bool = False  # below feature level 3 the whole VM waits for the end of the last grant
     is_taken_over: bool = False
     stale_after_ms: int = 0
@@ -203,6 +206,8 @@ def plan(
         return _plan_removal(desired, observed, lease, closed=closed)
     if observed is None:
         return (Ensure(),)
+    if not desired.is_protected and _has_old_connection(desired, observed, state):
+        desired = msgspec.structs.replace(desired, wants_protection=False)
     lease_steps = _plan_lease(desired, observed, lease, closed=closed)
     if steps := _plan_protection(desired, observed, lease, now_ms, closed=closed):
         return steps
@@ -216,6 +221,15 @@ def plan(
     waits = waits_after_boot(desired, observed, state, now_ms)
     promotion = () if waits else _plan_promotion(desired, observed, lease, now_ms)
     return (*_plan_connection(desired, observed, state, now_ms), *promotion)
+
+
+def _has_old_connection(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> bool:
+    """Return whether the primary is about to connect to another node or address. No protection begins before that."""
+    if not observed.primary:
+        return False
+    if {peer.node for peer in observed.peers} - {node.id for node in desired.spec.nodes}:
+        return True
+    return observed.disk != "missing" and (state.applied is None or state.applied.nodes != desired.spec.nodes)
 
 
 def must_be_closed(
@@ -253,7 +267,12 @@ def _plan_removal(
 ) -> tuple[Step, ...]:
     if desired.has_vm and closed:  # the removal would open the interfaces
         return (SetLease("none", closed=True),) if lease.spec is None or lease.spec.role == "grant" else ()
-    if desired.waits_for_other:
+    if desired.is_replaced and observed is not None:
+        if observed.is_connected:  # only the VM's node knows whether it still needs this copy
+            return ()
+        if desired.is_restorable:
+            return (TakeDown(),)
+    if desired.waits_for_other or desired.is_restorable:
         # That can take long, and other VMs may get the addresses of the deleted one.
         is_unused = lease.spec is not None and lease.spec.closed and not (observed and observed.primary)
         return (SetLease("none"),) if is_unused else ()
@@ -272,6 +291,9 @@ def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: Lo
 
     The order of the two nodes does not matter: DRBD refuses a copy that lacks writes until the other one is attached.
     """
+    would_lose_peer = observed.is_connected and observed.peers[0].node not in {node.id for node in desired.spec.nodes}
+    if would_lose_peer and observed.primary and observed.disk != "up-to-date" and not desired.is_forced:
+        return ()  # the replaced copy has the only current data, and the next report brings it back
     if observed.disk != "missing":
         return (Ensure(),) if state.applied != desired.spec else ()
     if desired.is_forced and not observed.is_usable:

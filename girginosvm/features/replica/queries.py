@@ -15,12 +15,14 @@ from girginosvm.state.records import Record
 
 _SQL: Final = """
 SELECT r.vm || ' ' || r.node AS id, s.created_index, r.vm AS vm_id, ifnull(vm.name, s.name) AS vm_name, r.node,
-  ifnull(node.name, r.node) AS node_name, r.removing, ifnull(vm.node = r.node, 0) AS has_vm,
+  ifnull(node.name, r.node) AS node_name, r.removing, ifnull(o.waits, 0) AS is_kept,
+  ifnull(vm.node = r.node, 0) AS has_vm,
   ifnull(f.disk, 'missing') AS disk, ifnull(f.connection, '') AS connection,
   ifnull(f.synced_percent, 0) AS synced_percent, ifnull(f.changed_bytes, 0) AS changed_bytes,
   ifnull(f.problem_code, '') AS problem_code, ifnull(f.problem, '') AS problem, ifnull(f.at_ms, 0) AS at_ms
 FROM replica r JOIN replica_set s ON s.vm = r.vm LEFT JOIN vm ON vm.id = r.vm LEFT JOIN node ON node.id = r.node
-LEFT JOIN replica_found f ON f.vm = r.vm AND f.node = r.node"""
+LEFT JOIN replica_found f ON f.vm = r.vm AND f.node = r.node
+LEFT JOIN replica_replaced o ON o.vm = r.vm AND o.node = r.node"""
 _COLUMNS: Final = {
     "id": "id",
     "vm": "vm_name",
@@ -40,6 +42,7 @@ class _ListedCopy(Record, frozen=True, kw_only=True):
     node: str
     node_name: str
     removing: bool
+    is_kept: bool
     has_vm: bool
     disk: str
     connection: str
@@ -70,14 +73,15 @@ class ListReplicas(ListQuery, frozen=True, kw_only=True):
 
 def _to_response(reader: Reader, row: _ListedCopy, stale: frozenset[str]) -> Replica:
     is_stale = row.node in stale
+    role = "removing" if row.removing else "primary" if row.has_vm else "secondary"
     return Replica(
         id=row.id,
         vm=row.vm_name,
         vm_id=row.vm_id,
         node=row.node_name,
-        role="removing" if row.removing else "primary" if row.has_vm else "secondary",
-        disk=row.disk,
-        connection="unknown" if is_stale else row.connection,
+        role="replaced" if row.is_kept else role,
+        disk="outdated" if row.is_kept and row.disk in ("up-to-date", "consistent") else row.disk,
+        connection="unknown" if is_stale else "" if row.is_kept else row.connection,
         synced_percent=row.synced_percent,
         changed_bytes=row.changed_bytes,
         problem=row.problem,

@@ -43,6 +43,7 @@ _REPORTED: Final = (
     "problem_code",
     "problem",
     "peer_disk",
+    "peer",
 )
 
 
@@ -57,6 +58,8 @@ class ReplicaReconciler:
         "replica",
         "replica_set",
         "replica_disk",
+        "replica_replaced",
+        "replica_address",
         "vm",
         "vm_nic",
         "vm_migration",
@@ -179,11 +182,13 @@ class ReplicaReconciler:
     ) -> None:
         vm = desired.spec.vm
         subject = f"{vm} report"
-        if desired.is_removed or subject in queue.active() or (replica is None and problem is None):
+        is_reported = not desired.is_removed or desired.is_restorable
+        if not is_reported or subject in queue.active() or (replica is None and problem is None):
             return
         report = _report(self._context.node, vm, replica, problem)
         # A late report of the other node can mark this copy as detached when it has caught up already.
-        if before is None or _differs(report, before) or (desired.was_detached and report.shows_current_copy()):
+        has_caught_up = desired.was_detached and not desired.is_removed and report.shows_current_copy()
+        if before is None or _differs(report, before) or has_caught_up:
             queue.submit(subject, partial(self._propose, report))
 
     async def _propose(self, report: ReportReplica) -> None:
@@ -250,6 +255,7 @@ def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Proble
         problem_code=problem.code if problem else "",
         problem=problem.detail[:1000] if problem else "",
         peer_disk=replica.peer_disk if replica else "unknown",
+        peer=peers[0].node if peers else "",
     )
 
 

@@ -31,3 +31,4 @@ class ObservedCopy(Record, frozen=True, kw_only=True):
     problem_code: str
     problem: str
     peer_disk: str | None = None  # None below feature level 3
+    peer: str | None = None

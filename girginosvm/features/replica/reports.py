@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.features.replica import failures, legacy
+from girginosvm.features.replica import failures, legacy, replacement
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
 from girginosvm.state.sqlite import Row
@@ -18,6 +18,8 @@ from girginosvm.state.versions import since
 
 Vm = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
+
+_USABLE: Final = ("up-to-date", "consistent")
 
 
 @action(
@@ -42,13 +44,31 @@ class ReportReplica(Command, frozen=True, kw_only=True):
     problem: Annotated[str, field("Description of the problem.", max_length=1000)] = ""
     sequence: ReportNumber = 0
     peer_disk: Annotated[str, field("State of the other copy, or unknown.", max_length=16, since=2)] = "unknown"
+    peer: Annotated[str, field("ID of the node that DRBD knows as the other one.", max_length=64, since=2)] = ""
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
-        if not tx.one("SELECT 1 FROM replica WHERE vm = ? AND node = ? AND removing = 0", (self.vm, self.node)):
+        copy = (self.vm, self.node)
+        if not replacement.is_reported(tx, *copy):
             return {"accepted": False}
         nodes.reject_stale_report(tx, self.node, f"replica {self.vm}", self.sequence)
-        before = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", (self.vm, self.node))
+        before = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", copy)
+        if self._shows_failure_of_own_copy(tx):
+            replacement.restore_if_in_use(tx, self.vm)
+        self._store(tx)
+        if self.node in replacement.replaced_nodes(tx, self.vm):
+            return {"accepted": True}
+        self._update_replica_set(tx)
+        self._track_writes(tx)
+        self._track_new_copy(tx)
+        row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", copy)
+        if row is not None and self.problem:
+            operations.set_step(tx, self.vm, message("step.again", why=self.problem[:400]))
+        if row is not None and replicas.uses_replicas(tx, self.vm):
+            self._record_change(tx, row, before["connection"] if before else "")
+        return {"accepted": True}
+
+    def _store(self, tx: Tx) -> None:
         tx.execute(
             "INSERT OR REPLACE INTO replica_found (vm, node, is_primary, disk, connection, synced_percent, "
             "changed_bytes, problem_code, problem, at_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -65,18 +85,41 @@ class ReportReplica(Command, frozen=True, kw_only=True):
                 tx.log_time_ms,
             ),
         )
-        self._update_replica_set(tx)
-        self._track_writes(tx)
+        self._store_peer(tx)
+
+    @since(version=2)
+    def _store_peer(self, tx: Tx) -> None:
+        sql = "UPDATE replica_found SET peer_disk = ?, peer = ? WHERE vm = ? AND node = ?"
+        tx.execute(sql, (self.peer_disk, self.peer, self.vm, self.node))
+
+    def _shows_failure_of_own_copy(self, tx: Tx) -> bool:
+        """Return whether the VM's own copy has failed while a replaced one may be the only one with all data."""
+        if self.node == replacement.restorable_node(tx, self.vm):
+            return self.connection == "connected" and self.peer_disk not in _USABLE
+        is_own = tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", (self.vm, self.node)) is not None
+        return is_own and self.disk not in _USABLE and not self._has_current_peer(tx)
+
+    def _has_current_peer(self, tx: Tx) -> bool:
+        """Return whether the other copy is up to date, and is not one that has been replaced meanwhile."""
+        return self.peer_disk == "up-to-date" and self.peer == replicas.other_node(tx, self.vm, self.node)
+
+    @since(version=2, before=legacy.track_new_copy)
+    def _track_new_copy(self, tx: Tx) -> None:
+        """End the operation that waits for a new copy, and record what decides about the deletion of replaced ones."""
+        copy = (self.vm, self.node)
+        has_vm = tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", copy) is not None
+        # The role tells a late report from before a takeover.
+        are_equal = self.disk == "up-to-date" and self._has_current_peer(tx) and self.is_primary == has_vm
         if self.problem_code:
             operations.finish(tx, f"{self.vm} copy", 1, code=self.problem_code, problem=self.problem)
-        elif self.disk == "up-to-date":
+        elif self.disk == "up-to-date" and not has_vm:
             operations.finish(tx, f"{self.vm} copy", 1)
-        row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", (self.vm, self.node))
-        if row is not None and self.problem:
-            operations.set_step(tx, self.vm, message("step.again", why=self.problem[:400]))
-        if row is not None and replicas.uses_replicas(tx, self.vm):
-            self._record_change(tx, row, before["connection"] if before else "")
-        return {"accepted": True}
+        if self.disk == "up-to-date":
+            tx.execute("DELETE FROM replica_incomplete WHERE vm = ? AND node = ?", copy)
+        if are_equal and self.peer not in replacement.replaced_nodes(tx, self.vm):
+            replacement.record_equal_copies(tx, self.vm)
+        if self.problem_code == failures.BOOT_WAIT and (other := replicas.other_node(tx, *copy)):
+            replacement.mark_diverged(tx, self.vm, other)
 
     def shows_current_copy(self) -> bool:
         """Return whether this copy has caught up after an error. A secondary reports itself as up to date only
@@ -101,14 +144,14 @@ class ReportReplica(Command, frozen=True, kw_only=True):
     def _track_writes(self, tx: Tx) -> None:
         """Record which copy may lack writes. A node also speaks for the other one, whose agent may not be running."""
         copy = (self.vm, self.node)
-        tx.execute("UPDATE replica_found SET peer_disk = ? WHERE vm = ? AND node = ?", (self.peer_disk, *copy))
         if self.is_primary and tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", copy):
             self._track_lone_writes(tx)
         if self.disk == "missing" and (self.is_primary or self.problem_code in failures.PROBLEM_CODES):
             _set_detached(tx, *copy, detached=True)
         elif self.shows_current_copy():
             _set_detached(tx, *copy, detached=False)
-        if self.peer_disk == "missing" and (other := replicas.other_node(tx, *copy)):
+        other = replicas.other_node(tx, *copy)
+        if self.peer_disk == "missing" and other and self.peer in ("", other):
             _set_detached(tx, self.vm, other, detached=True)
         if self.disk != "missing":
             tx.execute("UPDATE replica SET attach_requested = 0 WHERE vm = ? AND node = ? AND attach_requested", copy)
@@ -194,7 +237,8 @@ class ReportReplicaRemoved(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         row = tx.one("SELECT * FROM replica WHERE vm = ? AND node = ? AND removing = 1", (self.vm, self.node))
-        if row is None:
+        if row is None:  # if the copy was a replaced one, the node begins its new one now
+            tx.execute("DELETE FROM replica_replaced WHERE vm = ? AND node = ?", (self.vm, self.node))
             return {"vm": self.vm}
         name = _name(tx, self.vm)
         for disk in tx.all("SELECT * FROM replica_disk WHERE vm = ? ORDER BY n", (self.vm,)) if row["keeps"] else ():

@@ -6,7 +6,8 @@ import msgspec
 class Replica(msgspec.Struct, frozen=True, kw_only=True):
     """The copy of a VM's disks on one node.
 
-    ``role``: primary on the node where the VM is, secondary on the other. ``disk``: up-to-date, consistent (it has
+    ``role``: primary on the node where the VM is, secondary on the other; replaced for an earlier copy that is kept
+    until the new one is up to date; removing. ``disk``: up-to-date, consistent (it has
     not been compared with the other copy since a boot or an error), outdated, inconsistent (it is being written for the
     first time or synchronized) or missing. ``connection``: connected, connecting, off (the copies differ), or unknown
     while the node is unreachable. ``changed_bytes``: how much the copies differ. ``devices``: block devices of the

@@ -77,4 +77,32 @@ ALTER TABLE replica_found ADD COLUMN peer_disk TEXT NOT NULL DEFAULT '';
 """,
         level=3,
     ),
+    # ``replica_replaced``: copies that no longer belong to their set (``replacement.py``), with the port and the secret
+    # that they had. ``waits``: the copy is kept for now. If its row in ``replica`` is not ``removing``, its node begins
+    # a new copy when it has deleted this one. ``replica_incomplete``: new copies that have never been up to date.
+    # ``replica_diverged``: copies that may have writes which the VM's own one lacks. ``peer``: the node with which the
+    # reporting one has set DRBD up.
+    SchemaChange(
+        3,
+        """
+ALTER TABLE replica_found ADD COLUMN peer TEXT NOT NULL DEFAULT '';
+CREATE TABLE replica_replaced (
+  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, secret TEXT NOT NULL, waits INTEGER NOT NULL,
+  PRIMARY KEY (vm, node)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE replica_incomplete (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
+CREATE TABLE replica_diverged (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
+CREATE TABLE replacement_policy (id INTEGER PRIMARY KEY CHECK (id = 1), after_s INTEGER NOT NULL) STRICT;
+INSERT INTO replacement_policy VALUES (1, 1800);
+CREATE TRIGGER replica_marks_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM replica_replaced WHERE vm = old.vm AND node = old.node;
+  DELETE FROM replica_incomplete WHERE vm = old.vm AND node = old.node;
+  DELETE FROM replica_diverged WHERE vm = old.vm AND node = old.node;
+END;
+CREATE TRIGGER replaced_copies_orphaned AFTER DELETE ON vm BEGIN
+  UPDATE replica_replaced SET waits = 0 WHERE vm = old.id;
+END;
+""",
+        level=3,
+    ),
 )

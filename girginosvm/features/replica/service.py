@@ -19,6 +19,7 @@ from girginosvm.state.versions import since
 
 # These are the ports that the manual names. Each replicated VM needs one on its nodes.
 PORTS: Final = range(7789, 7989)
+SECRET_BYTES: Final = 24  # DRBD takes at most 63 characters
 _FIRST_MINOR: Final = 1000
 _DEVICE_PREFIX: Final = "/dev/drbd"
 
@@ -177,8 +178,24 @@ def distrust_all_copies(tx: Tx) -> None:
 
 def remove_replicas(tx: Tx, vm: str) -> None:
     """Let all nodes delete their copies of a VM's disks."""
+    release_replaced_copies(tx, vm)
     tx.execute("UPDATE replica SET removing = 1 WHERE vm = ?", (vm,))
     _fail_new_copy(tx, vm)
+
+
+@since(level=3)
+def release_replaced_copies(tx: Tx, vm: str) -> None:
+    """Let the nodes delete the replaced copies that they keep. One that may have writes of its own is retained."""
+    for node in tx.column("SELECT node FROM replica_replaced WHERE vm = ? AND waits ORDER BY node", (vm,)):
+        copy = (vm, node)
+        tx.execute("UPDATE replica_replaced SET waits = 0 WHERE vm = ? AND node = ?", copy)
+        tx.execute("UPDATE replica_set SET discards = '' WHERE vm = ? AND discards = ?", copy)
+        if tx.one("SELECT 1 FROM replica_diverged WHERE vm = ? AND node = ?", copy):
+            name = tx.value("SELECT name FROM replica_set WHERE vm = ?", (vm,))
+            text = event_text("vm.old-copy-retained", name=name, node=nodes.node_name(tx, node))
+            tx.event("vm.old-copy-retained", "vm", vm, text)
+        else:
+            tx.execute("UPDATE replica SET keeps = 0 WHERE vm = ? AND node = ?", copy)
 
 
 @since(level=3)
@@ -198,7 +215,11 @@ def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None
 
 @since(level=3)
 def _keep_other_copy(tx: Tx, vm: str, node: str) -> None:
-    """Keep the other copy until ``node`` has confirmed that its own has all data. Its last report may be too old."""
+    """Keep the other copy until ``node`` has confirmed that its own has all data. Its last report may be too old.
+
+    A replaced copy that is still kept is retained in any case.
+    """
+    tx.execute("UPDATE replica_replaced SET waits = 0 WHERE vm = ?", (vm,))
     tx.execute("UPDATE replica SET keeps = 1, undecided = 1 WHERE vm = ? AND node <> ? AND removing = 0", (vm, node))
 
 
@@ -242,7 +263,13 @@ def free_port(tx: Tx, first: str, second: str) -> int:
     rows = tx.all(
         "SELECT port FROM replica_set JOIN replica USING (vm) WHERE node IN (?, ?) ORDER BY vm, node", (first, second)
     )
-    used = {row["port"] for row in rows}
+    # A replaced copy may still listen on its port, and the VM's node may go back to it.
+    earlier = tx.column(
+        "SELECT port FROM replica_replaced o JOIN replica r ON r.vm = o.vm WHERE r.node IN (?, ?) "
+        "ORDER BY o.vm, o.node, r.node",
+        (first, second),
+    )
+    used = {*(row["port"] for row in rows), *earlier}
     port = next((port for port in PORTS if port not in used), 0)
     if not port:
         names = phrase(

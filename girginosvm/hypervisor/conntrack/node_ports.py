@@ -42,12 +42,13 @@ def inet_definitions(spec: TrackingSpec) -> str:
         to_node = f"{own} {family} daddr {nodes}"
         leaving += [f"{to_node} tcp sport {_DRBD_PORTS} notrack", f"{to_node} udp dport {VXLAN_PORT} notrack"]
         leaving.append(f"{to_node} {_PROBE_ANSWER} notrack")
+    arriving, replication_leaving = _replication_rules(spec)
     redirected = f"ct status dnat {family} daddr {spec.address} tcp dport {ports} add @redirected {{ tcp dport }}"
     return (
         f"{text}  set redirected {{ type inet_service; flags dynamic; size 16; }}\n"
-        + chain("node_arriving", [hook("prerouting", -300), *_arriving_rules(spec)])
+        + chain("node_arriving", [hook("prerouting", -300), *_arriving_rules(spec), *arriving])
         + chain("node_redirected", [hook("input", -100), redirected])
-        + chain("node_leaving", [hook("output", -300), *leaving])
+        + chain("node_leaving", [hook("output", -300), *leaving, *replication_leaving])
     )
 
 
@@ -56,7 +57,28 @@ def bridge_definitions(spec: TrackingSpec) -> str:
     if not spec.address:
         return ""
     whole = f"meta pkttype host {_UNFRAGMENTED[_family(spec)]}"
-    return chain("node_arriving", [hook("prerouting", -270), *(f"{whole} {rule}" for rule in _arriving_rules(spec))])
+    rules = [f"{whole} {rule}" for rule in _arriving_rules(spec)]
+    whole = f"meta pkttype host {_UNFRAGMENTED[_family_of(spec.replication_address)]}"
+    rules += [f"{whole} {rule}" for rule in _replication_rules(spec)[0]]
+    return chain("node_arriving", [hook("prerouting", -270), *rules])
+
+
+def _replication_rules(spec: TrackingSpec) -> tuple[list[str], list[str]]:
+    """Return the rules for arriving and for leaving packets of the replication network: DRBD, leases and probes."""
+    address, family = spec.replication_address, _family_of(spec.replication_address)
+    nodes = [node for node in spec.replication_nodes if _family_of(node) == family]
+    if not address or not nodes:
+        return [], []
+    from_node = f"{family} daddr {address} {family} saddr {one_of(nodes)}"
+    to_node = f'oifname != "lo" {family} saddr {address} {family} daddr {one_of(nodes)}'
+    arriving = [
+        f"{from_node} tcp dport {_DRBD_PORTS} notrack",
+        f"{from_node} {_PROBE} notrack",
+        f"{from_node} udp dport {spec.raft_port} notrack",
+        f"{family} daddr {address} {_TOO_LARGE[family]} {_DRBD_PORTS} notrack",
+    ]
+    answers = (f"tcp sport {_DRBD_PORTS}", f"udp sport {spec.raft_port}", _PROBE_ANSWER)
+    return arriving, [f"{to_node} {match} notrack" for match in answers]
 
 
 def _arriving_rules(spec: TrackingSpec) -> list[str]:
@@ -79,7 +101,11 @@ def _translation_guard(spec: TrackingSpec) -> str:
 
 
 def _family(spec: TrackingSpec) -> str:
-    return "ip6" if ":" in spec.address else "ip"
+    return _family_of(spec.address)
+
+
+def _family_of(address: str) -> str:
+    return "ip6" if ":" in address else "ip"
 
 
 def _tcp_ports(spec: TrackingSpec) -> str:

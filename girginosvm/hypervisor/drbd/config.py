@@ -22,9 +22,10 @@ _NET_OPTIONS: Final = """\
 """
 # A VM is unprotected during a resync. DRBD's defaults slow it to 250 KiB/s while the guest writes.
 _DISK_OPTIONS: Final = """\
-        resync-rate 20M;
+        resync-rate {least}M;
         c-fill-target 1M;
-        c-min-rate 20M;
+        c-min-rate {least}M;
+        c-max-rate {most}M;
 """
 # DRBD suspends writes until a handler has fenced the other host. There is no handler: the agent resumes them.
 FENCING: Final = "resource-and-stonith"
@@ -58,7 +59,8 @@ def resource_text(
     )
     names = {node.id: host_name if node.id == spec.node else node.id for node in spec.nodes}
     hosts = "".join(_host_section(node, names[node.id], volumes, spec.port, major) for node in spec.nodes)
-    options, disk, net, mesh = "", _DISK_OPTIONS, _NET_OPTIONS.format(secret=spec.secret), ""
+    disk = _DISK_OPTIONS.format(least=spec.resync_min_mib_s, most=spec.resync_max_mib_s)
+    options, net, mesh = "", _NET_OPTIONS.format(secret=spec.secret), ""
     if major >= 9:
         options = "    options {\n        auto-promote no;\n    }\n"
         net += "        rr-conflict retry-connect;\n"

@@ -90,6 +90,8 @@ class DrbdReplicas:
         attaches = resource is None or status.describe(spec, resource).disk == "missing"
         if attaches:
             self._path(spec.vm, "connected").unlink(missing_ok=True)
+        if applied is not None and resource is not None:
+            await self._drop_peers(applied.spec, spec, version)
         if applied is None or not applied.complete or attaches:
             await self._bring_up(spec, version)
         elif applied.spec != spec:
@@ -100,9 +102,18 @@ class DrbdReplicas:
             else:
                 await self._bring_up(spec, version)
                 await self._detach([disk for disk in applied.spec.disks if disk.backing not in _volumes(spec)])
-                for node in set(applied.spec.nodes) - set(spec.nodes) if version >= _VERSION_WITH_SLOTS else ():
-                    await run("drbdsetup", "forget-peer", spec.vm, str(node.number))
         await self._grow(spec)
+
+    async def _drop_peers(self, old: ReplicaSpec, new: ReplicaSpec, version: int) -> None:
+        """Free the place of each host that no longer has a copy, before another host gets its number.
+
+        The commands fail if that was done before.
+        """
+        remaining = {node.id for node in new.nodes}
+        for node in old.nodes if version >= _VERSION_WITH_SLOTS else ():
+            if node.id not in remaining and node.id != old.node:
+                await run("drbdsetup", "del-peer", new.vm, str(node.number))
+                await run("drbdsetup", "forget-peer", new.vm, str(node.number))
 
     async def skip_first_sync(self, vm: str) -> None:
         """See ``Replicas``."""

@@ -2,7 +2,7 @@
 
 The file is in the temporary directory, and exists while a host has the resource up. Tests cause faults with ``edit``:
 
-    with ReplicaLink(vm, port).edit() as resource:
+    with ReplicaLink(vm).edit() as resource:
         resource.cut = True
 """
 
@@ -37,7 +37,7 @@ class FakeCopy(msgspec.Struct):
     up: bool = False
     primary: bool = False
     two_primaries: bool = False
-    secret: str = ""
+    link: str = ""  # secret, port and addresses, in which both hosts have to agree
     connects: bool = True  # False: it has given up
     discards: bool = False
     fencing: bool = False
@@ -143,8 +143,8 @@ class FakeResource(msgspec.Struct):
                     copy.content, copy.flushed, copy.has_lost_cache = copy.flushed, None, True
         for pair in combinations(sorted(self.copies), 2):
             self._settle_pair(*pair)
-        copies = self.copies.values()
-        if len(copies) > 1 and len(self.connected) == len(copies) * (len(copies) - 1) // 2:
+        for connected in self.connected:
+            copies = [self.copies[node] for node in connected.split()]
             wanted_bytes = min(copy.wanted_bytes for copy in copies)
             for copy in copies if any(copy.primary for copy in copies) else ():
                 copy.size_bytes = max(copy.size_bytes, wanted_bytes)
@@ -152,6 +152,7 @@ class FakeResource(msgspec.Struct):
     def _settle_pair(self, first: str, second: str) -> None:
         pair, one, other = f"{first} {second}", self.copies[first], self.copies[second]
         reachable = not self.cut and one.up and other.up and one.connects and other.connects
+        reachable = reachable and one.link == other.link
         if pair in self.connected and not reachable:
             self.connected.remove(pair)
             one.flushed = other.flushed = None  # the flush has ended by the time that DRBD notices the loss
@@ -161,7 +162,7 @@ class FakeResource(msgspec.Struct):
             }
         if first in self.unaware or second in self.unaware:
             self._settle_loss(pair, reachable=reachable)
-        elif pair not in self.connected and reachable and one.secret == other.secret:
+        elif pair not in self.connected and reachable:
             for copy, peer in ((one, other), (other, one)):
                 if (
                     copy.primary
@@ -233,8 +234,8 @@ def _are_split(one: FakeCopy, other: FakeCopy) -> bool:
 class ReplicaLink:
     """The file of one resource."""
 
-    def __init__(self, vm: str, port: int) -> None:
-        self.path = Path(tempfile.gettempdir()) / f"girginosvm-replica-{vm}-{port}.json"
+    def __init__(self, vm: str) -> None:
+        self.path = Path(tempfile.gettempdir()) / f"girginosvm-replica-{vm}.json"
 
     def read(self) -> FakeResource:
         """Return the present state; an empty one when no host has the resource up."""

@@ -64,8 +64,9 @@ class FakeReplicas:
             if not copy.up or copy.disk == MISSING:
                 with self._state.edit("replicas_connected") as connected:
                     connected.pop(spec.vm, None)
-            if not copy.up:
-                copy.up, copy.connects, copy.secret = True, True, spec.secret
+            link = f"{spec.secret} {spec.port} {sorted((node.id, node.address) for node in spec.nodes)}"
+            if not copy.up or copy.link != link:
+                copy.up, copy.connects, copy.link = True, True, link
             if copy.disk == MISSING:
                 copy.connects = True
                 copy.is_refused = copy.is_older_than(copy.exposed) and not resource.current_copies(spec.node)
@@ -267,7 +268,7 @@ class FakeReplicas:
 
 
 def _link(spec: ReplicaSpec) -> ReplicaLink:
-    return ReplicaLink(spec.vm, spec.port)
+    return ReplicaLink(spec.vm)
 
 
 def _observe(spec: ReplicaSpec) -> ObservedReplica | None:

@@ -3,6 +3,7 @@ resource "5b1f4c1e-8c1b-4d0e-9f0a-0d6f5c1c2a11" {
         resync-rate 20M;
         c-fill-target 1M;
         c-min-rate 20M;
+        c-max-rate 100M;
         fencing resource-and-stonith;
     }
     net {

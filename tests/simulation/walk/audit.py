@@ -24,6 +24,8 @@ _EVENTS_OF_NODES = {
     *("image.ready", "image.copied", "image.problem", "vm.brought"),
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
+    *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
+    "node.replication-address",
     *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained"),
     *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.start-failed", "vm.migration-asked"),
 }

@@ -39,10 +39,12 @@ LEFT_OUT = {
     "the guests of the walk do not hang; a reset is a forced RebootVm": {"guest_probe"},
     "PrepareVm enters the log as this command": {"CreateReplicas"},
     "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},
+    "a node sends it only with a replication network; see test_replication_network.py": {"ReportReplicationAddress"},
     "nodes send it in the walk, but too rarely to require it": {
         "ReportNetwork",
         "ExpireRequest",
         "ReportMigrationStep",
         "MoveAfterFailedStart",
+        "ReplaceLostCopy",
     },
 }

@@ -207,5 +207,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "uefi",
             "liveness",
             "guest_probe",
+            "reprotection",
+            "replication-address",
         ],
     ]

@@ -6,18 +6,19 @@ import { toast } from "../../components/toast.js";
 import { wouldRestart } from "../../failover_state.js";
 import { send } from "../../http.js";
 import { bytes, t } from "../../i18n.js";
-import { otherCopy, takeoverNode, vmCopy } from "../../replica_state.js";
+import { isCopyStale, otherCopy, takeoverNode, vmCopy } from "../../replica_state.js";
 import { reloadSoon } from "../../store.js";
 import { path, sendAction, targetChoice } from "../vm/vm_actions.js";
 
-/** Keep the disks of a VM on a second node, too. */
-export function replicate(vm) {
-  const target = targetChoice(vm);
+/** Keep the disks of a VM on a second node, too. With `old`, the new copy replaces that one. */
+export function replicate(vm, old = null) {
+  const target = targetChoice(vm, { except: old?.node, offersAny: !old || isCopyStale(old) });
+  const [verb, values] = [old ? "replace-copy" : "replicate", { name: vm.name, node: old?.node }];
   const failoverOnly = h("input", { type: "checkbox", name: "failover_only" });
   const requestBody = (form) => ({ ...target.requestBody(form), ...(failoverOnly.checked && { failover_only: true }) });
   confirm({
-    title: t("replicate.title", { name: vm.name }),
-    button: t("replicate.do"),
+    title: t(`${verb}.title`, values),
+    button: t(`${verb}.do`),
     equivalent: (form) => ({
       line: `girginosvm ha prepare ${vm.name}${target.flags(form)}${failoverOnly.checked ? " --failover-only" : ""}`,
       method: "POST",
@@ -25,7 +26,7 @@ export function replicate(vm) {
       body: requestBody(form),
     }),
     body: [
-      h("p", {}, t("replicate.say", { name: vm.name })),
+      h("p", {}, t(`${verb}.say`, values)),
       target.fields,
       h("label", { class: "checkbox" }, failoverOnly, h("span", {}, t("replicate.failover-only"))),
     ],
@@ -126,7 +127,7 @@ export function chooseCopy(vm, row) {
         "fieldset",
         { class: "copy-choices" },
         h("legend", { class: "screen-reader-only" }, t("discard.legend")),
-        row.copies.map((copy) => copyChoice(copy, copy === own)),
+        [own, otherCopy(row)].map((copy) => copyChoice(copy, copy === own)),
       ),
       h("p", { class: "also" }, t("discard.other", { node: own.node, other: otherCopy(row).node })),
     ],

@@ -35,6 +35,7 @@ export function failoverSection(vm) {
   const { standby, priority, failovers, held_until: heldUntil } = protection;
   const [state, buttons] = [protectionState(vm), actionButtons(vm, protection)];
   const cause = warningOf(vm, "ha.degraded") ? ` ${t("protection.degraded", { node: protection.node, standby })}` : "";
+  const noCopy = warningOf(vm, "ha.no-replacement");
   const uefi = protection.warnings?.find(({ code }) => code.startsWith("ha.uefi-"));
   const decisions = lastDecisions(vm).map((decision) => decisionLine(decision, { showsVm: false }));
   return h(
@@ -52,6 +53,7 @@ export function failoverSection(vm) {
       { class: "facts" },
       fact(t("col.standby"), standby && h("a", { class: "link", href: to("nodes", standby) }, standby)),
       fact(t("failover.migration"), warningOf(vm, "ha.no-migration") && t("failover.no-migration", { standby })),
+      fact(t("failover.replacement"), noCopy && (translateMessage(noCopy) ?? protection.detail)),
       fact(t("failover.uefi"), uefi && (translateMessage(uefi) ?? protection.detail)),
       fact(t("col.priority"), number(priority)),
       fact(t("failover.count"), failovers > 0 && t("failover.last-hour", { n: number(failovers) })),

@@ -11,6 +11,7 @@ import {
   dependsOnOther,
   isCopyStale,
   isDetached,
+  otherCopy,
   replicaState,
   replicaText,
   syncedPercent,
@@ -64,6 +65,7 @@ function actionButtons(vm, row) {
   const takeoverStyle = wouldRestart(vm) ? "" : "primary";
   const hasOtherNode = rowsOf("nodes").size > 1;
   const isRemovable = row && !NOT_REMOVABLE.includes(state) && !dependsOnOther(row);
+  const isReplaceable = isRemovable && otherCopy(row) && rowsOf("nodes").size > 2;
   const canAttach = state === "failed" && row.copies.some(isDetached);
   if (vm.ours === false || migrationOf(vm)) return [];
   const replicateButton = button(t("replicate"), "ha.prepare", () => replicate(vm));
@@ -73,6 +75,7 @@ function actionButtons(vm, row) {
     state === "differing" && button(t("discard"), "ha.recover", () => chooseCopy(vm, row), "primary"),
     canAttach && button(t("attach-copy"), "ha.recover", () => attachCopies(vm), "primary"),
     (!row || state === "single-copy") && hasOtherNode && replicateButton,
+    isReplaceable && button(t("replace-copy"), "ha.prepare", () => replicate(vm, otherCopy(row))),
     isRemovable && button(t("unreplicate"), "ha.prepare", () => endReplication(vm, row)),
   ].filter(Boolean);
 }

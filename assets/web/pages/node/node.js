@@ -329,6 +329,7 @@ function factsSection(node) {
       { class: "facts pad" },
       fact(t("fact.domain"), node.domain || h("span", { class: "muted" }, t("domain.none"))),
       fact(t("col.address"), (node.addresses ?? []).join(", ")),
+      node.replication_address && fact(t("fact.replication-address"), node.replication_address),
       fact(t("fact.hostname"), node.hostname),
       fact(t("fact.cpu"), node.cpu_model, t("node.cpus", { n: number(node.cpus) })),
       fact(

@@ -103,12 +103,12 @@ export const migrationOf = (vm) =>
   );
 
 /** A choice of another node for a VM or its disks: the field, and its value in the request and the command line. */
-export function targetChoice(vm) {
-  const nodes = [...rowsOf("nodes").values()].map((node) => node.name).filter((name) => name !== vm.node);
+export function targetChoice(vm, { except = "", offersAny = true } = {}) {
+  const nodes = [...rowsOf("nodes").values()].map((node) => node.name).filter((name) => ![vm.node, except].includes(name));
   const choice = h(
     "select",
     { class: "input", name: "target" },
-    h("option", { value: "" }, t("migrate.any")),
+    offersAny && h("option", { value: "" }, t("migrate.any")),
     nodes.sort().map((name) => h("option", { value: name }, name)),
   );
   return {

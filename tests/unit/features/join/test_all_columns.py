@@ -28,6 +28,9 @@ TABLES_LEFT_OUT = {
     "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "ha_vm"},
     "the count of resets begins again": {"guest_reset"},
     "the firewall comes with the rules of its groups": {"security_group_use"},
+    "the VM brings only its own copy, which gets the address of its node anew": {
+        *("replica_replaced", "replica_incomplete", "replica_diverged", "replica_address", "reprotection_hold"),
+    },
     "a join waits for it, or the disks become retained ones": {"vm_leftover"},
 }
 # The columns that may differ afterwards; those without a table in each table.

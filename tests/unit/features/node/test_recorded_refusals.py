@@ -40,6 +40,8 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
+from girginosvm.features.replication_network.commands import ReportReplicationAddress
+from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
@@ -111,6 +113,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportTrust": lambda: ReportCaTrust(member="11111111-2222-7333-8444-555555555555", trusts=1, shows=1),
     "ReportReplica": lambda: ReportReplica(vm="v", node=NODE, is_primary=True, disk="up-to-date", connection=""),
     "ReportReplicaRemoved": lambda: ReportReplicaRemoved(vm="v", node=NODE),
+    "ReportReplicationAddress": lambda: ReportReplicationAddress(node=NODE),
+    "ReplaceLostCopy": lambda: ReplaceLostCopy(vm="v", node=NODE, secret="sealed:1:x"),
     "ReportProtected": lambda: ReportProtected(vm="v", node=NODE, epoch=0),
     "ReportUnprotected": lambda: ReportUnprotected(vm="v", node=NODE, connected=False),
     "ReportDeadAfter": lambda: ReportDeadAfter(node=NODE, dead_after_ms=0),

@@ -35,6 +35,7 @@ from tests.support.feature_engine import FACTS, NODE, Engine
 # Migrations and orders have a number of their own.
 UNNUMBERED = {
     "ReportTask",  # names the log index of its request
+    "ReportReplicationAddress",  # is repeated until the database has it
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it

@@ -5,6 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+from girginosvm.core.settings import Settings
 from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica
 from girginosvm.features.migration.reports import CompleteMigration
 from girginosvm.features.node.commands import ReportReachability
@@ -16,7 +17,7 @@ from tests.support.node_records import create_cluster, create_vm
 
 
 def is_forced(engine: Engine, node: str) -> bool:
-    context: Any = SimpleNamespace(node=node, host_path=lambda path: path)
+    context: Any = SimpleNamespace(node=node, host_path=lambda path: path, settings=Settings())
     (desired,) = load_desired.load_replicas(engine.reader, context).desired
     return desired.is_forced
 

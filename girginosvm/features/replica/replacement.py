@@ -1,0 +1,173 @@
+"""Replaces the copy on a VM's standby node by a new one on another node, and keeps the old one as long as it may help.
+
+The new copy gets another secret and port, so the old one cannot connect, also if its node has an old database. The old
+one is deleted when both present copies are equal. Until then it can be restored: if the VM's own copy fails before its
+node has let go of the old one, and if a user needs it because the new one has never become complete.
+"""
+
+from __future__ import annotations
+
+from girginosvm.core.errors import Conflict, Unavailable
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.node import service as nodes
+from girginosvm.features.operation import service as operations
+from girginosvm.features.replica import legacy
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.records import ObservedCopy
+from girginosvm.features.vm_view import VmView
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database, Record
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+class _Vm(Record, frozen=True, kw_only=True):
+    id: str
+    name: str
+    node: str
+    vcpu: int
+    memory_bytes: int
+
+
+def replaced_nodes(db: Database, vm: str) -> list[str]:
+    """Return the nodes that still have a replaced copy of a VM's disks."""
+    return db.column("SELECT node FROM replica_replaced WHERE vm = ? ORDER BY node", (vm,))
+
+
+def is_reported(db: Database, vm: str, node: str) -> bool:
+    """Return whether a node's reports on its copy count: it is a present one, or a replaced one that is kept."""
+    sql = "SELECT ifnull(waits, removing = 0) FROM replica LEFT JOIN replica_replaced USING (vm, node) "
+    return bool(db.value(sql + "WHERE vm = ? AND node = ?", (vm, node)))
+
+
+def restorable_node(db: Database, vm: str) -> str:
+    """Return the node whose replaced copy was complete and is still kept, or an empty text."""
+    sql = (
+        "SELECT node FROM replica_replaced JOIN replica USING (vm, node) WHERE vm = ? AND waits AND created "
+        "AND node NOT IN (SELECT node FROM replica_incomplete WHERE vm = replica.vm) ORDER BY node"
+    )
+    return db.value(sql, (vm,)) or ""
+
+
+def fallback_node(db: Reader | Tx, vm: VmView) -> str:
+    """Return the node whose replaced copy is the only complete one besides the VM's own, or an empty text."""
+    standby = replicas.other_node(db, vm.id, vm.node)
+    is_incomplete = db.one("SELECT 1 FROM replica_incomplete WHERE vm = ? AND node = ?", (vm.id, standby))
+    found = _last_report(db, vm.id, standby)
+    has_data = found is not None and found.disk not in ("inconsistent", "missing")
+    return restorable_node(db, vm.id) if not standby or (is_incomplete and not has_data) else ""
+
+
+def _last_report(db: Database, vm: str, node: str) -> ObservedCopy | None:
+    return db.load_one(ObservedCopy, "SELECT * FROM replica_found WHERE vm = ? AND node = ?", (vm, node))
+
+
+def require_usable_source(db: Reader | Tx, vm: VmView) -> None:
+    """Raise an error unless the VM's node is reachable, and uses a copy with all data that it can send."""
+    replicas.require_current_own_copy(db, vm)
+    node = nodes.node_name(db, vm.node)
+    if db.one("SELECT 1 FROM node_away WHERE node = ?", (vm.node,)):
+        detail = phrase("cannot replace a copy of VM {name}: its node {node} is unreachable", name=vm.name, node=node)
+        raise Conflict("node-unheard", detail)
+    own = _last_report(db, vm.id, vm.node)
+    is_ready = own is not None and own.is_primary and own.disk == "up-to-date" and not own.problem_code
+    if not is_ready or (own and own.peer != replicas.other_node(db, vm.id, vm.node)):
+        detail = phrase(
+            "cannot replace a copy of VM {name} yet: the one on its node {node} is not ready", name=vm.name, node=node
+        )
+        raise Unavailable("replica-not-ready", detail, hint="girginosvm drbd status", retry_after_s=5)
+
+
+@since(level=3, before=legacy.replace_standby)
+def replace_standby(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
+    """Give a VM a new copy on the node ``second``, in place of that of its standby node, if it has one."""
+    own_number = tx.value("SELECT number FROM replica WHERE vm = ? AND node = ?", (vm.id, vm.node))
+    port = replicas.free_port(tx, vm.node, second)
+    replicas.end_protection(tx, vm.id)
+    _retire_standby(tx, vm)
+    tx.execute("UPDATE replica_set SET port = ?, secret = ? WHERE vm = ?", (port, secret, vm.id))
+    copy = (vm.id, second)
+    if tx.one("SELECT 1 FROM replica WHERE vm = ? AND node = ?", copy):
+        _renew(tx, vm, second)
+        tx.execute("UPDATE replica SET number = 1 - ? WHERE vm = ? AND node = ?", (own_number, *copy))
+    else:
+        tx.insert("replica", vm=vm.id, node=second, number=1 - own_number, removing=0, keeps=0, booked=1)
+    tx.execute("INSERT INTO replica_incomplete VALUES (?, ?) ON CONFLICT DO NOTHING", copy)
+
+
+def _renew(tx: Tx, vm: VmView, node: str) -> None:
+    """Let a node delete its replaced copy, and then begin a new one."""
+    copy = (vm.id, node)
+    if node not in replaced_nodes(tx, vm.id) or tx.one(
+        "SELECT 1 FROM replica_diverged WHERE vm = ? AND node = ?", copy
+    ):
+        detail = phrase(
+            "node {node} has an earlier copy of VM {name}, which may have writes that no other one has",
+            node=nodes.node_name(tx, node),
+            name=vm.name,
+        )
+        raise Conflict("replica-leftover", detail, hint=phrase("choose another node with --target"))
+    tx.execute("UPDATE replica SET removing = 0, keeps = 0, created = 0, detached = 0 WHERE vm = ? AND node = ?", copy)
+    tx.execute("UPDATE replica_replaced SET waits = 0 WHERE vm = ? AND node = ?", copy)
+    tx.execute("DELETE FROM replica_found WHERE vm = ? AND node = ?", copy)
+
+
+def _retire_standby(tx: Tx, vm: VmView) -> None:
+    """Take the standby node's copy out of the set. It becomes a retained disk if the VM goes while it is kept."""
+    copy = (vm.id, replicas.other_node(tx, vm.id, vm.node))
+    if not copy[1]:
+        return
+    if tx.one("SELECT 1 FROM replica_found WHERE vm = ? AND node IN (?, ?) AND connection = 'off'", (*copy, vm.node)):
+        mark_diverged(tx, *copy)
+    if tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND discards = ?", copy):
+        tx.execute("DELETE FROM replica_diverged WHERE vm = ? AND node = ?", copy)
+    tx.execute("UPDATE replica SET removing = 1, keeps = created WHERE vm = ? AND node = ?", copy)
+    tx.execute(
+        "INSERT OR REPLACE INTO replica_replaced SELECT vm, ?2, port, secret, 1 FROM replica_set WHERE vm = ?1", copy
+    )
+
+
+def restore(tx: Tx, vm: VmView, node: str) -> None:
+    """Make the replaced copy on ``node`` that of the standby node again. The new one is then the replaced one."""
+    copy = (vm.id, node)
+    replicas.end_protection(tx, vm.id)
+    _retire_standby(tx, vm)
+    tx.execute(
+        "UPDATE replica_set SET (port, secret) = (SELECT port, secret FROM replica_replaced WHERE vm = ?1 "
+        "AND node = ?2) WHERE vm = ?1",
+        copy,
+    )
+    tx.execute("DELETE FROM replica_replaced WHERE vm = ? AND node = ?", copy)
+    tx.execute("UPDATE replica SET removing = 0, keeps = 0 WHERE vm = ? AND node = ?", copy)
+    reason = phrase("the VM needs its earlier copy on {node}", node=nodes.node_name(tx, node))
+    operations.overtake(tx, f"{vm.id} copy", reason.text, reason)
+    text = event_text("vm.old-copy-restored", name=vm.name, node=nodes.node_name(tx, node))
+    tx.event("vm.old-copy-restored", "vm", vm.id, text)
+
+
+def restore_if_in_use(tx: Tx, vm: str) -> None:
+    """Take a replacement back, since the VM's own copy has failed, unless its node has reported the change as done."""
+    row, node = tx.load_one(_Vm, "SELECT * FROM vm WHERE id = ?", (vm,)), restorable_node(tx, vm)
+    own = _last_report(tx, vm, row.node) if row else None
+    if row and own and node and own.peer == node:
+        restore(tx, row, node)
+
+
+@since(level=3)
+def mark_diverged(tx: Tx, vm: str, node: str) -> None:
+    """Record that a copy may have writes which the VM's own one lacks. If it is replaced, it is retained."""
+    tx.execute("INSERT INTO replica_diverged VALUES (?, ?) ON CONFLICT DO NOTHING", (vm, node))
+
+
+def record_equal_copies(tx: Tx, vm: str) -> None:
+    """Record that both present copies of a VM are up to date and connected, so that no replaced one is needed."""
+    present = "vm = ?1 AND node IN (SELECT node FROM replica WHERE vm = ?1 AND removing = 0)"
+    tx.execute(f"DELETE FROM replica_incomplete WHERE {present}", (vm,))
+    tx.execute(f"DELETE FROM replica_diverged WHERE {present}", (vm,))
+    replicas.release_replaced_copies(tx, vm)
+
+
+def set_replace_after(tx: Tx, seconds: int) -> None:
+    """Set how long a standby node may be unreachable until its copies are replaced; 0: for ever."""
+    tx.execute("UPDATE replacement_policy SET after_s = ?", (seconds,))

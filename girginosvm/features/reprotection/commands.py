@@ -1,0 +1,74 @@
+"""The log entry that gives a VM a new copy of its disks, in place of one whose node stays away."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.ha.commands import start_new_copy
+from girginosvm.features.ha.standby import choose_standby
+from girginosvm.features.node import service as nodes
+from girginosvm.features.replica import replacement
+from girginosvm.features.replica.failover_policy import replace_after_s
+from girginosvm.features.reprotection.lost_copies import busy_nodes, lost_copies
+from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.service import get_vm
+from girginosvm.state.tx import Tx
+
+
+@action(
+    "POST /v1/vms/{vm}/replicas/replace",
+    permission="ha.report",
+    summary="Give a VM a new copy of its disks, because its standby node stays away",
+    audit="replace the lost copy of VM {vm}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class ReplaceLostCopy(Command, frozen=True, kw_only=True):
+    """Sent by the VM's node. The answer has the node of the new copy, or an empty text if nothing was done."""
+
+    vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    secret: Annotated[str, field("Both nodes prove to each other that they know it.", max_length=400, secret="seal")]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        lost, busy = lost_copies(tx, self.node, self.vm), busy_nodes(tx)
+        if not lost or tx.log_time_ms - lost[0].since_ms < replace_after_s(tx) * 1000 or self.node in busy:
+            return {"node": ""}
+        row = get_vm(tx, self.vm)
+        replacement.require_usable_source(tx, row)
+        try:
+            second = _choose_node(tx, row, avoid=[*busy, *replacement.replaced_nodes(tx, row.id)])
+        except Problem as problem:
+            _record_hold(tx, row, problem)
+            return {"node": ""}
+        if second in busy:  # the error takes back what was booked there
+            detail = phrase("node {node} is busy with other new copies", node=nodes.node_name(tx, second))
+            raise Unavailable("replica-not-ready", detail, retry_after_s=60)
+        start_new_copy(tx, row, second, secret=self.secret, event="vm.copy-lost")
+        return {"node": second}
+
+
+def _choose_node(tx: Tx, row: Vm, *, avoid: list[str]) -> str:
+    """Prefer a node to which the guest can migrate. One on which it can only boot is better than none."""
+    try:
+        return choose_standby(tx, row, target="", live=True, avoid=avoid)
+    except Problem:
+        return choose_standby(tx, row, target="", live=False, avoid=avoid)
+
+
+def _record_hold(tx: Tx, row: Vm, problem: Problem) -> None:
+    """Store why no node takes the copy, for `ha status`. Only a new kind of reason is an event."""
+    before = tx.value("SELECT code FROM reprotection_hold WHERE vm = ?", (row.id,))
+    reason = problem.cause if not isinstance(problem.cause, str) else phrase("{reason}", reason=problem.cause)
+    stored = msgspec.json.encode(reason).decode()
+    tx.execute("INSERT OR REPLACE INTO reprotection_hold VALUES (?, ?, ?)", (row.id, problem.code, stored))
+    if before != problem.code:
+        tx.event("vm.replacement-held", "vm", row.id, event_text("vm.replacement-held", name=row.name, why=[reason]))

@@ -1,0 +1,75 @@
+"""Asks for a new copy for each VM of this node whose standby node has been away for too long."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from typing import Final
+
+from girginosvm.core.errors import Problem
+from girginosvm.features.context import NodeContext
+from girginosvm.features.replica import replacement
+from girginosvm.features.replica.failover_policy import replace_after_s
+from girginosvm.features.replica.service import SECRET_BYTES
+from girginosvm.features.reprotection.commands import ReplaceLostCopy
+from girginosvm.features.reprotection.lost_copies import LostCopy, busy_nodes, lost_copies
+from girginosvm.features.vm.service import get_vm
+from girginosvm.features.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
+
+# After an outage of the whole cluster, a node has been away for long although it may only boot a little later.
+_WAIT_AFTER_START_MS: Final = 300_000
+# Each attempt is an entry of the log, so a VM that no node takes is not tried in every round.
+_RETRY_MS: Final = 300_000
+
+
+class ReprotectionReconciler:
+    """Asks for one VM after the other, so that those with a higher priority get the space and the first resyncs."""
+
+    name = "reprotection"
+    watched_tables = ("node_away", "replica_incomplete", "ha_policy")
+    resync_s = 15.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._started_ms = context.clock.monotonic_ms()
+        self._retry_at_ms: dict[str, int] = {}
+        self._conditions: tuple[list[str], list[str]] = ([], [])
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round."""
+        context = self._context
+        due, conditions = await context.read(self._load)
+        now_ms = context.clock.monotonic_ms()
+        waiting = {vm: at_ms for vm, at_ms in self._retry_at_ms.items() if at_ms > now_ms}
+        self._retry_at_ms, self._conditions = waiting if conditions == self._conditions else {}, conditions
+        for copy in (copy for copy in due if copy.vm not in self._retry_at_ms):
+            if context.node in await context.read(busy_nodes):
+                break
+            self._retry_at_ms[copy.vm] = now_ms + _RETRY_MS
+            try:
+                await context.propose(
+                    ReplaceLostCopy(vm=copy.vm, node=context.node, secret=secrets.token_hex(SECRET_BYTES))
+                )
+            except Problem as problem:
+                context.log.warning("reprotection.waits", vm=copy.name, code=problem.code, detail=problem.detail)
+                if problem.code == "replica-not-ready":  # a VM with a lower priority must not get the next place
+                    self._retry_at_ms |= dict.fromkeys((each.vm for each in due), now_ms + _RETRY_MS)
+        return None
+
+    def _load(self, reader: Reader) -> tuple[list[LostCopy], tuple[list[str], list[str]]]:
+        """Return the VMs that are due, and the nodes that are busy or away: a change of these is worth another try."""
+        context, after_ms = self._context, replace_after_s(reader) * 1000
+        if context.clock.monotonic_ms() - self._started_ms < min(after_ms, _WAIT_AFTER_START_MS):
+            return [], ([], [])
+        now_ms = context.log_clock.now_ms(reader.log_time_ms)
+        lost = (copy for copy in lost_copies(reader, context.node) if now_ms - copy.since_ms >= after_ms + 1000)
+        due = [copy for copy in lost if _can_send(reader, copy.vm)]
+        return due, (busy_nodes(reader), reader.column("SELECT node FROM node_away ORDER BY node"))
+
+
+def _can_send(reader: Reader, vm: str) -> bool:
+    with contextlib.suppress(Problem):
+        replacement.require_usable_source(reader, get_vm(reader, vm))
+        return True
+    return False

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import subprocess
+import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.hypervisor.lease.frame_filter import TABLE
 from tests.support.lab.counting_vm import CountingVm
-from tests.support.lab.drbd_nodes import EmulatedNode, SplitNode
+from tests.support.lab.drbd_nodes import DrbdNode, EmulatedNode, SplitNode
 from tests.support.lab.kernel_cluster import KernelCluster
+from tests.support.lab.lab_node import LabNode
 
 pytestmark = pytest.mark.lab
 
@@ -23,8 +27,40 @@ def shared_vm(request: pytest.FixtureRequest) -> Iterator[CountingVm]:
 
 @pytest.fixture
 def vm(shared_vm: CountingVm) -> CountingVm:
+    """The cluster has forgotten the failovers and the gaps of earlier tests."""
+    shared_vm.cluster.api.call("POST", f"/v1/vms/{shared_vm.id}/ha/unflap", {})
     shared_vm.wait_until_protected()
+    shared_vm.cluster.api.call("POST", "/v1/ha/arm", {})
     return shared_vm
+
+
+def is_in_set(vm: CountingVm, node: DrbdNode, name: str) -> bool:
+    """Whether the VM's tap is in one of the sets enforced, leased and closed of a node's kernel."""
+    table = "bridge girginosvm_closed" if name == "closed" else TABLE
+    return tap_name(vm.id, 0) in node.host.run("nft", f"list set {table} {name}").stdout
+
+
+def wait_for_network(vm: CountingVm) -> None:
+    vm.cluster.wait_for("/v1/ha/history?limit=1", lambda page: page["items"][0]["network_open_at"], "open interfaces")
+
+
+@contextmanager
+def programs_stopped(node: DrbdNode) -> Iterator[None]:
+    """Stop agent, Raft process and guard. The kernel goes on, and with it DRBD and the guest."""
+    if isinstance(node, SplitNode):
+        pids = [str(pid) for pid in {*node.agent_pids(), *LabNode(node.host).pids("-m", "girginosvm")}]
+    else:
+        pids = node.host.run("sh", "-c", "pgrep --session $(cat /run/girginosvm.pid)").stdout.split()
+
+    def send(signal: str) -> None:
+        argv = ("kill", signal, *pids)
+        subprocess.check_call(argv) if isinstance(node, SplitNode) else node.host.run(*argv)
+
+    send("-STOP")
+    try:
+        yield
+    finally:
+        send("-CONT")
 
 
 def test_vm_continues_with_its_last_write_after_power_failure(vm: CountingVm) -> None:
@@ -38,16 +74,56 @@ def test_vm_continues_with_its_last_write_after_power_failure(vm: CountingVm) ->
     assert (vm.node, old.qemu_pids()) == (standby, [])
 
 
-def test_isolated_vm_loses_disk_and_network_before_it_starts_elsewhere(vm: CountingVm) -> None:
+def test_isolated_vm_loses_disk_and_network_before_it_gets_them_elsewhere(vm: CountingVm) -> None:
     old, standby = vm.node, vm.standby
+    assert (is_in_set(vm, old, "closed"), is_in_set(vm, standby, "closed")) == (False, True)
     old.isolate()
-    vm.wait_for_failover(standby)
-    sets = [old.host.run("nft", f"list set {TABLE} {name}").stdout for name in ("enforced", "leased")]
-    assert [tap_name(vm.id, 0) in text for text in sets] == [True, False]
+    vm.cluster.wait_for("/v1/vms", lambda _: not is_in_set(vm, standby, "closed"), "open interfaces")
+    assert [is_in_set(vm, old, name) for name in ("enforced", "leased")] == [True, False]
+    assert vm.wait_for_failover(standby)["facts"]["rule"] == "fast"
+    wait_for_network(vm)
     assert old.qemu_pids()
     # The standby node may have one more write, whose answer was lost.
     assert vm.wait_for_write(standby)[0] - vm.counts(old)[-1] in (1, 2)
     vm.cluster.switch.restore_links()
+    vm.wait_until_protected()
+    assert (vm.node, old.qemu_pids()) == (standby, [])
+
+
+@pytest.mark.soak
+def test_host_that_returns_during_the_takeover_closes_its_interfaces_and_ends_its_guest(vm: CountingVm) -> None:
+    old, standby = vm.node, vm.standby
+    last = vm.wait_for_write(old)[-1]
+    old.isolate()
+    vm.cluster.wait_for("/v1/vms", lambda _: vm.node is standby, "the decision")
+    vm.cluster.switch.restore_links()
+    assert vm.wait_for_write(standby)[0] > last
+    vm.wait_until_protected()
+    assert (vm.node, old.qemu_pids(), is_in_set(vm, old, "closed")) == (standby, [], True)
+
+
+@pytest.mark.soak
+def test_gap_that_is_shorter_than_dead_after_restarts_nothing(vm: CountingVm) -> None:
+    node, pids = vm.node, vm.node.qemu_pids()
+    vm.cluster.api.call("POST", "/v1/ha/arm", {"dead_after": "5s"})  # the lab needs time to change its links
+    node.isolate()
+    time.sleep(0.5)
+    vm.cluster.switch.restore_links()
+    counts = vm.wait_for_write(node)
+    vm.wait_until_protected()
+    vm.cluster.api.call("POST", "/v1/ha/arm", {"dead_after": "800ms"})
+    assert (vm.node, node.qemu_pids(), is_in_set(vm, node, "closed")) == (node, pids, False)
+    assert counts == list(range(counts[0], counts[-1] + 1))
+
+
+@pytest.mark.soak
+def test_host_whose_programs_hang_is_disconnected_by_force(vm: CountingVm) -> None:
+    old, standby = vm.node, vm.standby
+    with programs_stopped(old):
+        facts = vm.wait_for_failover(standby)["facts"]
+        assert (facts["rule"], facts["connected"]) == ("slow", True)
+        assert vm.wait_for_write(standby)[0] - vm.counts(old)[-1] in (1, 2)
+        assert "suspended:fencing" in old.kernel.run("drbdsetup", "events2", "--now").stdout
     vm.wait_until_protected()
     assert (vm.node, old.qemu_pids()) == (standby, [])
 

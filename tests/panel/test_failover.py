@@ -115,6 +115,11 @@ def test_decisions_are_turkish_sentences_and_timeline_follows_failover(open_page
     daemon.put("decisions", "ha_decision", finished)
     expect(page.locator(".took")).to_have_text(["6.200 ms", "13.840 ms", "62 ms", "407 ms"])
     expect(page.locator(".timeline header")).to_contain_text("20.509 ms")
+    times = {"unreachable_at": 850, "at": 850, "promoted_at": 930, "running_at": 1100, "network_open_at": 6000}
+    fast = decision_row(2, vm, "failover", reason, **times) | {"facts": {"rule": "fast"}}
+    daemon.put("decisions", "ha_decision", fast)
+    expect(page.locator(".took")).to_have_text(["850 ms", "0 ms", "80 ms", "170 ms", "4.900 ms"])
+    expect(page.locator(".timeline li").last).to_contain_text("Ağ açık")
 
 
 def test_vm_whose_own_copy_has_failed_is_degraded_and_its_copy_can_be_attached(open_page: Any, daemon: Any) -> None:

@@ -58,4 +58,17 @@ END;
     ),
     # ``opened_at_ms``: when the new node opened the VM's interfaces.
     SchemaChange(3, "ALTER TABLE ha_decision ADD COLUMN opened_at_ms INTEGER NOT NULL DEFAULT 0;", level=3),
+    # A hold may be recorded between a failover and the promotion, if the new node fails too.
+    SchemaChange(
+        4,
+        """
+DROP TRIGGER ha_promoted;
+CREATE TRIGGER ha_promoted AFTER INSERT ON replica_found WHEN new.is_primary = 1 BEGIN
+  UPDATE ha_decision SET promoted_at_ms = new.at_ms WHERE promoted_at_ms = 0
+    AND number = (SELECT max(number) FROM ha_decision WHERE vm = new.vm AND action = 'failover')
+    AND new.node = (SELECT node FROM vm WHERE id = new.vm);
+END;
+""",
+        level=3,
+    ),
 )

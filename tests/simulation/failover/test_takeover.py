@@ -10,6 +10,7 @@ from girginosvm.features.ha.commands import UnprepareVm
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, PauseFailover
 from girginosvm.features.ha.queries import ListDecisions
+from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.migration import source
 from girginosvm.features.migration.commands import MigrateVm
@@ -20,6 +21,7 @@ from tests.simulation.failover.faults import FAULTS, add_routed_network, check_r
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.simulation.failover.simulated_node import CLOCK_ERROR
 from tests.support.member_records import FIRST, SECOND
+from tests.support.node_records import add_node
 
 MANY = [3, pytest.param(50, marks=pytest.mark.soak)]
 
@@ -79,6 +81,22 @@ def test_vms_start_with_one_entry_each_and_get_their_network_after_the_lease(fau
         assert last.at < last.running_at < last.network_open_at
         assert last.facts.rule == "fast"
         await check_recovery(cluster, vms[0])
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("chosen", [0, 1])
+def test_vm_with_higher_priority_gets_the_memory_although_its_entry_is_slower(chosen):
+    async def scenario(cluster):
+        vms = [await cluster.create_vm(name, memory_mb=4096) for name in ("a", "b")]
+        high, low = vms[chosen], vms[1 - chosen]
+        cluster.run(ChangeHaSettings(vm=high, priority=5))
+        add_node(cluster.engine, SECOND, memory_gb=6)
+        cluster.commit_delay_s = lambda command: 0.1 if getattr(command, "vm", "") == high else 0.01
+        cluster.first.lose_power()
+        await take_over(cluster, high)
+        await cluster.run_for(8)
+        assert (cluster.reasons(high), cluster.reasons(low)) == (["failover"], ["memory"])
 
     simulate(scenario)
 
@@ -249,11 +267,16 @@ def test_standby_node_that_boots_before_it_has_disconnected_waits_for_the_last_w
         FAULTS["first-raft-link"](cluster)
         cluster.second.accuse(cluster.first)
         await cluster.wait_until(lambda: not cluster.second.is_on, 2)
+        cluster.set_cuts(())
+        await cluster.run_for(10)
+        assert cluster.reasons(vm) == ["failover", "outdated"]
         isolate(cluster.first)
+        cluster.on_step = lambda: None
         cluster.second.start()
         await cluster.run_for(60)
         assert not cluster.second.domain(vm)
         await check_recovery(cluster, vm)
+        assert cluster.value("SELECT promoted_at_ms FROM ha_decision WHERE action = 'failover'")
 
     simulate(scenario)
 

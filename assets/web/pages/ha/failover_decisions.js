@@ -19,6 +19,7 @@ const STEPS = {
   decide: "at",
   promote: "promoted_at",
   start: "running_at",
+  open: "network_open_at",
 };
 
 const milliseconds = (value) => t("unit.ms", { n: number(value) });
@@ -49,7 +50,9 @@ export function decisionLine(decision, { showsVm = true } = {}) {
 
 /** The steps in the order of their ends: a node can be unreachable before its last lease. Unreported ones come last. */
 function stepsOf(decision) {
-  const steps = Object.entries(STEPS).map(([name, field]) => ({ name, end: Date.parse(decision[field]) }));
+  // Only a failover by one of the rules has closed the interfaces.
+  const fields = Object.entries(STEPS).filter(([name]) => name !== "open" || decision.facts.rule);
+  const steps = fields.map(([name, field]) => ({ name, end: Date.parse(decision[field]) }));
   const reported = steps.filter((step) => step.end).sort((a, b) => a.end - b.end);
   return [...reported.map((step, n) => ({ ...step, start: reported[n - 1]?.end })), ...steps.filter((step) => !step.end)];
 }

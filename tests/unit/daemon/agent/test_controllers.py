@@ -25,7 +25,7 @@ class SlowReconciler:
         await asyncio.sleep(self.duration_s)
 
 
-def run_times(changes: list[float], until: float, duration_s: float = 0.1) -> list[float]:
+def run_times(changes: list[float], until: float, duration_s: float = 0.1, *, hurry_at: float = 0) -> list[float]:
     """The times at which the passes start, if the watched table changes at the given times."""
     loop, reconciler = VirtualTimeLoop(), SlowReconciler(duration_s)
 
@@ -33,6 +33,8 @@ def run_times(changes: list[float], until: float, duration_s: float = 0.1) -> li
         controller = Controller(reconciler, Logger(level="error"))
         for at in changes:
             loop.call_at(at, controller.notify, ("vm",))
+        if hurry_at:
+            loop.call_at(hurry_at, controller.hurry)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(until):
                 await controller.run()
@@ -49,6 +51,11 @@ def test_burst_of_changes_uses_a_quarter_of_the_time() -> None:
 
 def test_pause_after_a_long_pass_is_a_quarter_of_a_second() -> None:
     assert run_times([0.01 * number for number in range(1, 140)], until=1.5, duration_s=0.25) == [0.0, 0.5, 1.0]
+
+
+def test_urgent_pass_skips_the_pause_once() -> None:
+    assert run_times([0.05, 0.2], until=1.0, hurry_at=0.15) == [0.0, 0.15, 0.5]
+    assert run_times([], until=1.0, hurry_at=0.05) == [0.0, 0.1]
 
 
 def test_change_after_a_pause_starts_a_pass_at_once() -> None:

@@ -12,7 +12,7 @@ from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.migration.reports import CompleteMigration
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
-from girginosvm.features.replica.protection import ReportProtected
+from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.node_records import create_cluster, create_vm
 
@@ -56,6 +56,30 @@ def test_node_beyond_rate_limit_waits_for_a_minute(engine):
     assert decide_after(engine, 20) == {"r3": "failover", "r2": "failover", "r1": "rate"}
     assert decide_after(engine, 55)["r1"] == "rate"
     assert decide_after(engine, 6)["r1"] == "failover"
+
+
+def test_fast_rule_obeys_the_rate_limit_before_the_leader_has_marked_any_node(engine):
+    fail_rack(engine, memory_mb=1024, max_nodes_per_min=2)
+    rows, actions = vms_of_unreachable_nodes(engine.reader, STANDBY), []
+    for row in rows:
+        engine.run(ReportReachability(node=row.node, away=False))
+    for row in rows:
+        facts = {"epoch": row.epoch, "disk": "up-to-date", "connected": True, "lease_left_ms": 5000}
+        assert engine.run(DecideFailover(vm=row.id, node=STANDBY, **facts))["action"] == "none"
+        actions.append(engine.run(DecideFailover(vm=row.id, node=STANDBY, rule="fast", **facts))["action"])
+    assert actions == ["failover", "failover", "hold"]
+    assert [row["name"] for row in engine.rows("SELECT name FROM ha_decision ORDER BY number")] == ["r3", "r2"]
+
+
+@pytest.mark.parametrize("rule", ["fast", "slow"])
+@pytest.mark.parametrize("connected", [True, False])
+def test_no_rule_takes_a_vm_that_is_not_protected(engine, rule, connected):
+    fail_rack(engine, memory_mb=1024)
+    row = vms_of_unreachable_nodes(engine.reader, STANDBY)[0]
+    engine.run(ReportUnprotected(vm=row.id, node=row.node, connected=True), node=row.node)
+    facts = {"epoch": row.epoch + 1, "disk": "up-to-date", "connected": connected, "lease_left_ms": 0}
+    result = engine.run(DecideFailover(vm=row.id, node=STANDBY, rule=rule, **facts))
+    assert result["action"] == ("none" if connected else "hold")
 
 
 def test_failover_that_overtakes_task_of_user_names_node(engine):

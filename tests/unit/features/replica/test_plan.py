@@ -13,8 +13,10 @@ from girginosvm.features.replica.failures import Failure
 from girginosvm.features.replica.plan import (
     AllowTwoPrimaries,
     ConfirmKept,
+    ConfirmTakeover,
     Demote,
     DesiredReplica,
+    Disconnect,
     EndProtection,
     Ensure,
     LocalState,
@@ -184,3 +186,36 @@ def test_other_copy_of_deleted_vm_is_released_only_by_a_copy_that_has_all_data()
     for doubtful in (steps(away, **deleted), steps(split, primary=True, **deleted), steps(disk="missing", **deleted)):
         assert doubtful == (ConfirmKept(False), Remove())
     assert steps(is_removed=True, has_vm=False, waits_for_other=True) == ()
+
+
+def takeover_steps(role: Any = "none", until_ms: int = 0, other: ObservedPeer = IN_SYNC, **fields: Any) -> Any:
+    """The steps of a node at feature level 3 whose interfaces are closed, and whose last grant ends at ``until_ms``."""
+    primary, disk = fields.pop("primary", False), fields.pop("disk", "up-to-date")
+    observed = ObservedReplica(vm="v", primary=primary, disk=disk, peers=(other,), was_connected=True)
+    lease = ObservedLease(spec=msgspec.structs.replace(DESIRED.lease, role=role, closed=True), granted_until_ms=until_ms)
+    desired = msgspec.structs.replace(DESIRED, closes_interfaces=True, **fields)
+    return plan(desired, observed, lease, LocalState(applied=SPEC, two_primaries=False, applied_attempt=0), NOW_MS)
+
+
+def test_takeover_is_one_task_that_disconnects_only_a_current_copy_from_a_primary() -> None:
+    taken = {"is_taken_over": True, "discarded_node": "n2"}
+    expected = (SetLease("none", closed=True), ConfirmTakeover(), Disconnect(), Promote(False))
+    assert takeover_steps("grant", other=peer(primary=True), **taken) == expected
+    assert takeover_steps(until_ms=NOW_MS + 1, **taken) == (ConfirmTakeover(), Promote(False))
+    off = peer(connection="off", disk="unknown")
+    assert takeover_steps(until_ms=NOW_MS + 1, other=off, disk="inconsistent", **taken) == (Reconnect(False),)
+    assert Disconnect() not in takeover_steps(until_ms=NOW_MS + 1, other=peer(primary=True))  # by a user
+
+
+def test_interfaces_open_when_the_node_has_stopped_granting_and_its_last_grant_has_ended() -> None:
+    assert takeover_steps("grant", primary=True) == (SetLease("none", closed=True),)
+    assert takeover_steps(until_ms=NOW_MS + 1, primary=True) == ()
+    assert takeover_steps(primary=True, stale_after_ms=NOW_MS + 1) == ()  # just after a boot
+    assert takeover_steps(until_ms=NOW_MS, primary=True) == (SetLease("none"),)
+
+
+def test_removal_opens_first_unless_an_old_guest_may_be_left() -> None:
+    """DRBD may fail to go down, and the VM can then migrate to this node, or its addresses go to other VMs."""
+    assert takeover_steps(is_removed=True, has_vm=False) == (SetLease("none"), Remove())
+    assert takeover_steps(is_removed=True, has_vm=False, primary=True) == (Remove(),)
+    assert takeover_steps(until_ms=NOW_MS + 1, is_removed=True, primary=True) == ()

@@ -163,6 +163,37 @@ async def test_fencing_suspends_writes_until_they_are_resumed(hosts: ReplicaHost
         assert (replica.fencing, replica.suspended) == (False, False)
 
 
+@pytest.mark.parametrize("is_cut", [False, True])
+async def test_forced_disconnect_stops_the_writer_and_leaves_its_last_write(hosts: ReplicaHosts, is_cut: bool) -> None:
+    """With ``is_cut`` the other host answers no more, which DRBD may or may not have noticed."""
+    async with equal_copies(hosts, "acknowledged") as (first, second):
+        vm, one, other = first.vm, hosts.first, hosts.second
+        await one.replicas.set_fencing(vm, enabled=True)
+        if is_cut:
+            hosts.cut(first)
+        await other.replicas.disconnect(vm)
+        await other.replicas.promote(vm)
+        await other.replicas.disconnect(vm)  # it can be repeated
+        assert await other.read(second) == "acknowledged"
+        await other.write(second, "taken over")
+        assert not await one.write_completes(first, "lost")
+        await one.wait_for(vm, lambda replica: replica.suspended, "suspended writes")
+        if is_cut:
+            hosts.restore(first)
+        await other.wait_for(vm, is_off, "no new connection")
+        await one.replicas.resume_writes(vm)
+        await one.write(first, "lost")
+        await one.replicas.demote(vm)
+        await one.replicas.set_fencing(vm, enabled=False)
+        await one.replicas.reconnect(vm, discard_own_data=True)
+        await other.replicas.reconnect(vm)
+        await one.wait_for(vm, are_equal, "equal copies")
+        await other.replicas.demote(vm)
+        await one.replicas.promote(vm)
+        assert await one.read(first) == "taken over"
+    assert await code_of(other.replicas.disconnect("unknown")) == "replica-missing"
+
+
 async def test_disk_grows_while_primary(hosts: ReplicaHosts) -> None:
     async with equal_copies(hosts, "before") as specs:
         size_bytes = DISK_BYTES + 4 * MIB

@@ -388,8 +388,8 @@ CREATE TABLE replica_disk (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE replica_diverged (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
 CREATE TRIGGER ha_promoted AFTER INSERT ON replica_found WHEN new.is_primary = 1 BEGIN
-  UPDATE ha_decision SET promoted_at_ms = new.at_ms WHERE action = 'failover' AND promoted_at_ms = 0
-    AND number = (SELECT max(number) FROM ha_decision WHERE vm = new.vm)
+  UPDATE ha_decision SET promoted_at_ms = new.at_ms WHERE promoted_at_ms = 0
+    AND number = (SELECT max(number) FROM ha_decision WHERE vm = new.vm AND action = 'failover')
     AND new.node = (SELECT node FROM vm WHERE id = new.vm);
 END;
 CREATE TABLE replica_found (

@@ -267,15 +267,20 @@ def _plan_removal(
 ) -> tuple[Step, ...]:
     if desired.has_vm and closed:  # the removal would open the interfaces
         return (SetLease("none", closed=True),) if lease.spec is None or lease.spec.role == "grant" else ()
+    # The removal can take long. Meanwhile the VM may migrate here, or other VMs may get its addresses.
+    has_old_guest = observed is not None and observed.primary and not desired.has_vm
+    opens = (SetLease("none"),) if lease.spec is not None and lease.spec.closed and not has_old_guest else ()
+    return (*opens, *_plan_deletion(desired, observed))
+
+
+def _plan_deletion(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:
     if desired.is_replaced and observed is not None:
         if observed.is_connected:  # only the VM's node knows whether it still needs this copy
             return ()
         if desired.is_restorable:
             return (TakeDown(),)
     if desired.waits_for_other or desired.is_restorable:
-        # That can take long, and other VMs may get the addresses of the deleted one.
-        is_unused = lease.spec is not None and lease.spec.closed and not (observed and observed.primary)
-        return (SetLease("none"),) if is_unused else ()
+        return ()
     if not desired.other_waits:
         return (Remove(),)
     is_current = (

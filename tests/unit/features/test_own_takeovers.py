@@ -36,5 +36,7 @@ async def test_other_action_other_epoch_or_old_answer_confirms_nothing(action, e
 
 async def test_lost_answer_confirms_nothing():
     takeovers = OwnTakeovers(FakeClock())
-    results = await asyncio.gather(takeovers.ask("v", 4, answer("")), takeovers.confirms("v", 5), return_exceptions=True)
+    results = await asyncio.gather(
+        takeovers.ask("v", 4, answer("")), takeovers.confirms("v", 5), return_exceptions=True
+    )
     assert (type(results[0]), results[1]) == (OutcomeUnknown, False)

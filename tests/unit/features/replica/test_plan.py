@@ -192,7 +192,9 @@ def takeover_steps(role: Any = "none", until_ms: int = 0, other: ObservedPeer = 
     """The steps of a node at feature level 3 whose interfaces are closed, and whose last grant ends at ``until_ms``."""
     primary, disk = fields.pop("primary", False), fields.pop("disk", "up-to-date")
     observed = ObservedReplica(vm="v", primary=primary, disk=disk, peers=(other,), was_connected=True)
-    lease = ObservedLease(spec=msgspec.structs.replace(DESIRED.lease, role=role, closed=True), granted_until_ms=until_ms)
+    lease = ObservedLease(
+        spec=msgspec.structs.replace(DESIRED.lease, role=role, closed=True), granted_until_ms=until_ms
+    )
     desired = msgspec.structs.replace(DESIRED, closes_interfaces=True, **fields)
     return plan(desired, observed, lease, LocalState(applied=SPEC, two_primaries=False, applied_attempt=0), NOW_MS)
 

@@ -42,6 +42,7 @@ REASONS = {
     "asyncio.sleep": IN_PROCESS,
     "_NEW_SOCKETS.write_bytes": "a setting of this thread, which ends with it",
     "self._triggered.wait": IN_PROCESS,
+    "self._hurried.wait": IN_PROCESS,
     "stopped": IN_PROCESS,
     "asyncio.wait": IN_PROCESS,
     "asyncio.shield": IN_PROCESS,

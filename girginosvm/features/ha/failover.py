@@ -106,7 +106,7 @@ def _with_rule(db: Reader | Tx, facts: FailoverFacts, rule: Rule) -> FailoverFac
 @since(version=2)
 def _outdate_old_copy(tx: Tx, vm: str) -> None:
     """Record that the new node writes alone, since it sends no other entry before it does."""
-    tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ?", (vm,))
+    replicas.record_lone_writes(tx, vm)
 
 
 @action(

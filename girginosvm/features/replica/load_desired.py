@@ -81,7 +81,8 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
         "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable, "
         "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
-        "ifnull((SELECT promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL FROM ha_decision d "
+        "ifnull((SELECT promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL "
+        "AND d.standby = (SELECT name FROM node WHERE id = r.node) FROM ha_decision d "
         "WHERE d.vm = r.vm AND action = 'failover' ORDER BY d.number DESC LIMIT 1), 0) AS awaits_promotion "
         "FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
@@ -154,7 +155,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         routed=routed_addresses(reader, vm),
         wait_ms=wait_ms,
     )
-    is_taken_over = row.awaits_promotion and row.vm_node == context.node and row.discards not in ("", context.node)
+    is_taken_over = row.awaits_promotion and row.vm_node == context.node
     return DesiredReplica(
         spec=spec,
         pools=tuple(context.host_path(disk.pool_path) for disk in disks),

@@ -147,6 +147,11 @@ def _record_absent_voters(tx: Tx, vm: str) -> None:
     tx.execute("UPDATE replica_set SET absent_voters = ? WHERE vm = ?", (", ".join(names), vm))
 
 
+def record_lone_writes(tx: Tx, vm: str) -> None:
+    """Record that the VM's node writes without the other copy, which `drbd promote` has to know."""
+    tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ?", (vm,))
+
+
 def discard_copy(tx: Tx, vm: str, node: str) -> None:
     """Connect the copies again, and overwrite the one on ``node`` where they differ.
 

@@ -69,6 +69,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     vds_disk_io: Literal["auto", "io_uring", "native"] = "auto"
     net_vhost: bool = True
     net_rx_queue_size: Literal["256", "512", "1024"] = "1024"
+    # This node keeps a paused QEMU for each protected VM that it would take over.
+    ha_warm_standby: bool = True
     # Seconds that guests get when the host shuts down. systemd itself ends a shutdown after 30 minutes.
     shutdown_timeout: Annotated[int, msgspec.Meta(ge=1, le=1500)] = 180
     # Size of the journal's files, and the number of entries after which applied files are deleted.

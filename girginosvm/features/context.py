@@ -13,6 +13,7 @@ from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.host.probes import Probes
+from girginosvm.core.host.warm_standbys import WarmStandbyState
 from girginosvm.core.logger import Logger
 from girginosvm.core.peers import NoPeers, Peers
 from girginosvm.core.settings import Settings
@@ -112,6 +113,7 @@ class NodeContext:
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
         self.selftest_lock = asyncio.Lock()
         self.selftest_filters: tuple[InterfaceFilter, ...] = ()
+        self.warm_standbys = WarmStandbyState()
 
     def image_path(self, name: str) -> Path:
         """The path of a file in the image directory."""

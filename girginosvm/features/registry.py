@@ -41,6 +41,7 @@ FEATURES: Final = (
     "uefi",
     "reserve",
     "drill",
+    "warm_standby",
     "failback",
     "ha_settings",
     "liveness",

@@ -30,6 +30,7 @@ from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.host.tuning_types import HostCapabilities
+from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbySpec
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
@@ -99,6 +100,34 @@ class Domains(Protocol):
 
     def events(self) -> AsyncIterator[DomainEvent]:
         """Yield changes as they happen. After a lost connection comes one event with an empty id: observe all."""
+        ...
+
+
+class WarmStandbys(Protocol):
+    """Paused QEMUs that wait for a failover, without the writable disks of their VM.
+
+    For the other drivers, a VM that has only a warm standby here has no domain. ``Domains.define``,
+    ``Migrations.prepare_target`` and ``Migrations.discard`` end it.
+    """
+
+    async def observe(self) -> dict[str, ObservedWarmStandby]:
+        """Return all warm standbys by VM, also those whose QEMU has ended."""
+        ...
+
+    async def ensure(self, spec: WarmStandbySpec) -> None:
+        """Start a warm standby, unless there is one for ``spec`` without a defect. Any other is replaced. Raises
+        HostError ``domain-exists`` when this host has the VM itself."""
+        ...
+
+    async def activate(self, spec: WarmStandbySpec, *, reboots: int = 0) -> bool:
+        """Give a warm standby its disks and let it boot, with the result of ``Domains.define`` and ``Domains.start``.
+
+        Returns False, and does nothing, unless there is one for ``spec`` without a defect. After that or an error, the
+        VM can be defined and started as usual."""
+        ...
+
+    async def remove(self, vm: str) -> None:
+        """End a warm standby, if there is one, and delete its UEFI variables. Never changes a VM."""
         ...
 
 
@@ -363,6 +392,7 @@ class Host(Protocol):
     guest_agents: GuestAgents
     guest_probes: GuestProbes
     usage: Usage
+    warm_standbys: WarmStandbys
 
     async def close(self) -> None:
         """Close the connections."""

@@ -1,8 +1,8 @@
 """`make bench`: runs the benchmarks and prints each result beside a comparison. `make bench ONLY=commits,boot` runs
 some of them.
 
-The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move` and
-`failover` start real VMs.
+The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move`,
+`failover` and `warm` start real VMs.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from tests.benchmarks import (
     vm_boot,
     vm_changes,
     vm_login,
+    warm_standby,
     write_stages,
 )
 from tests.support.node_processes import Node, create_qcow2
@@ -53,6 +54,7 @@ BENCHMARKS = {
     "snapshot": "snapshots and the console of a real VM",
     "drbd": "a replicated disk beside a local one, and its resync beside plain DRBD",
     "failover": "the stages of a failover, beside drbdadm primary and virsh start",
+    "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
 }
@@ -94,6 +96,7 @@ def main() -> int:
             ("drbd", replicated_disk),
             ("move", migration),
             ("failover", failover),
+            ("warm", warm_standby),
             ("firewall", firewall),
         ):
             if name in selected:

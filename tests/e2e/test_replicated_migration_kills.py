@@ -21,6 +21,7 @@ from tests.support.lab.drbd_nodes import SplitNode
 from tests.support.lab.kernel_cluster import KernelCluster
 from tests.support.lab.lab_node import LabNode
 from tests.support.lab.migration_stages import is_all_sent, power_on, stopped
+from tests.support.lab.warm_standbys import vm_domains
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
@@ -87,7 +88,7 @@ class Migration:
         later = vm.wait_for_write(here)
         counts = shown_counts(self._source_log.read()) + (later if has_moved else [])
         assert counts == sorted(set(counts))  # a value is shown again if its write was lost
-        self._wait(lambda: not other.host.run("virsh", "list", "--all", "--name").stdout.strip(), "the clean-up")
+        self._wait(lambda: not vm_domains(other.host), "the clean-up")
         self._wait(lambda: not any(map(allows_two_primaries, (self.source, self.target))), "one primary to be allowed")
         assert [is_primary(node) for node in (self.source, self.target)] == [not has_moved, has_moved]
         assert not other.qemu_pids()

@@ -17,6 +17,7 @@ from girginosvm.state.reader import Reader
 from tests.support.lab.boot_entry_guest import boot_entry_disk, boot_numbers, write_small_firmware
 from tests.support.lab.drbd_nodes import DrbdNode
 from tests.support.lab.kernel_cluster import KernelCluster
+from tests.support.lab.warm_standbys import has_warm_standby, vm_domains
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 OLD_MACHINE_TYPE = "pc-q35-7.2"
@@ -75,12 +76,10 @@ def test_guest_keeps_its_boot_entry_through_failover_and_back(cluster: KernelClu
         wait_for_boot(new, boot)
         old.boot()
         wait_until_protected()
-        cluster.wait_for(
-            "/v1/vms", lambda _: not old.host.run("virsh", "-q", "list", "--all").stdout.strip(), "cleanup"
-        )
+        cluster.wait_for("/v1/vms", lambda _: has_warm_standby(old.host, vm), "the old VM to make way")
         assert boot - 1 in boot_numbers(serial_log(old, f"takeovers/{vm}/*/{vm}.log"))
         assert list((old.root / "var/lib/girginosvm/takeovers").glob(f"{vm}/*/*_VARS.*"))
-        assert not variable_files(old)
+        assert not vm_domains(old.host)
 
     wait_for_boot(first, 1)
     assert "installer deleted" in serial_log(first, f"serial/{vm}.log")

@@ -67,6 +67,7 @@ def samples(root: Path) -> Values:
         "vds_numa_nodes_auto": 4,
         "vds_disk_io": "native",
         "net_vhost": False,
+        "ha_warm_standby": False,
         "max_connections": 1000,
         "net_rx_queue_size": "512",
         "journal_segment_bytes": 65_536,

@@ -7,6 +7,8 @@ def forget_network(state):
     """Remove what only the kernel had: routes, rules, leases, and the bridges that girginosvm has created."""
     for name in ("routing", "guards", "taps", "leases"):
         state.section(name).clear()
+    for standby in state.section("warm_standbys").values():  # their taps end with their QEMU
+        standby["power"] = "stopped"
     bridges = state.section("bridges")
     for name in [name for name, bridge in bridges.items() if bridge.get("ours")]:
         del bridges[name]

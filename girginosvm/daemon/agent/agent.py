@@ -317,7 +317,7 @@ class Agent:
         """Trigger the VM reconciler on every libvirt event, and the network reconciler, as taps change with the VMs."""
         async for event in context.host.domains.events():
             self._log.debug("host.event", vm=event.id, detail=event.detail)
-            for feature in ("vm", "network", "arpguard"):
+            for feature in ("vm", "network", "arpguard", "warm_standby"):
                 self._controllers.trigger(feature)
 
     async def _watch_host_shutdown(self, context: NodeContext) -> None:
@@ -328,7 +328,7 @@ class Agent:
             if has_begun != context.host_shutdown.has_begun():
                 has_begun = not has_begun
                 self._log.info("host.guests-held" if has_begun else "host.guests-released")
-                for feature in ("vm", "migration"):
+                for feature in ("vm", "migration", "warm_standby"):
                     self._controllers.trigger(feature)
 
     async def _close(self) -> None:

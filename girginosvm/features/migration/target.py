@@ -198,7 +198,8 @@ class Arrival:
     async def _prepare(self, vm: DesiredVm, listeners: contextlib.AsyncExitStack) -> None:
         """Create disks and seed, listen, and let the source begin."""
         context, row = self._context, self.row
-        await context.host.migrations.prepare_target(self._step_executor.domain_spec(vm))
+        async with context.warm_standbys.lock(vm.id):  # a warm standby that is starting has to end, too
+            await context.host.migrations.prepare_target(self._step_executor.domain_spec(vm))
         if any(disk.is_replicated for disk in vm.disks):
             await wait_until_ready(context, vm.id)
         else:

@@ -14,6 +14,7 @@ from functools import partial
 import msgspec
 
 from girginosvm.core.errors import HostError, PreconditionFailed, Problem
+from girginosvm.core.host.host_types import Firmware
 from girginosvm.features.context import NodeContext
 from girginosvm.features.uefi.commands import MAX_VARIABLES_LENGTH, ReportUefiVariables
 from girginosvm.features.uefi.service import LEVEL, POSTPONED
@@ -94,5 +95,11 @@ async def set_outdated_variables_aside(context: NodeContext, vm: str) -> None:
 
 async def restore_variables(context: NodeContext, vm: str) -> None:
     """Give a defined VM the log's variables, unless it has its own on this host."""
-    if text := await context.read(lambda reader: reader.value("SELECT variables FROM vm_uefi WHERE vm = ?", (vm,))):
-        await context.host.firmware.restore_variables(vm, zlib.decompress(base64.b64decode(context.decrypt(text))))
+    if variables := await context.read(lambda reader: logged_variables(reader, context, vm, Firmware.UEFI)):
+        await context.host.firmware.restore_variables(vm, variables)
+
+
+def logged_variables(reader: Reader, context: NodeContext, vm: str, firmware: str) -> bytes:
+    """Return the variables that the log has for a VM with this firmware; empty if there are none."""
+    text = reader.value("SELECT variables FROM vm_uefi WHERE vm = ?", (vm,)) if firmware == Firmware.UEFI else ""
+    return zlib.decompress(base64.b64decode(context.decrypt(text))) if text else b""

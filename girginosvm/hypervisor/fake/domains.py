@@ -106,6 +106,11 @@ class FakeDomains:
     async def define(self, spec: DomainSpec) -> None:
         """Define the domain. A running VM uses it from its next start on."""
         await self._state.apply_faults("domains.define")
+        self.define_now(spec)
+
+    def define_now(self, spec: DomainSpec) -> None:
+        """Define the domain without injected faults."""
+        self.end_warm_standby(spec.id)
         with self._state.edit("domains") as domains:
             record = _lookup(domains, spec.id)
             is_new = record is None
@@ -127,6 +132,10 @@ class FakeDomains:
     async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
         """Start the VM, which writes a few lines to its serial log."""
         await self._state.apply_faults("domains.start")
+        self.start_now(vm, generation, reboots)
+
+    def start_now(self, vm: str, generation: int, reboots: int, *, was_warm: bool = False) -> None:
+        """Start the VM without injected faults. libvirt shows one that was a warm standby as resumed."""
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
             _require_managed(record, generation, exactly=True)
@@ -143,11 +152,13 @@ class FakeDomains:
                 processor = started_processor(self._state, record.defined.processor)
                 record.boot()
                 record.live = msgspec.structs.replace(record.defined, processor=processor)
+            has_booted = record.reason == "booted"
+            record.reason = "unpaused" if was_warm else record.reason
             domains[vm] = msgspec.to_builtins(record)
         if vm in self._state.section("copies"):  # that copy has ended with the earlier QEMU
             with self._state.edit("copies") as copies:
                 copies.pop(vm, None)
-        (self.guests.boot if record.reason == "booted" else self.guests.resume)(vm)
+        (self.guests.boot if has_booted else self.guests.resume)(vm)
         self._emit(vm, "started")
 
     async def shutdown(self, vm: str, *, generation: int) -> str:
@@ -230,6 +241,12 @@ class FakeDomains:
 
     # For the driver ``Migrations``:
 
+    def end_warm_standby(self, vm: str) -> None:
+        """End the warm standby of a VM, if it has one."""
+        if vm in self._state.section("warm_standbys"):
+            with self._state.edit("warm_standbys") as standbys:
+                standbys.pop(vm, None)
+
     def used_disks(self, vm: str, *, generation: int) -> tuple[DiskSpec, ...]:
         """Return the disks that the VM uses, or will use at its next start."""
         record = _require_domain(self._state.section("domains"), vm)
@@ -300,6 +317,8 @@ class FakeDomains:
 
     def add_domain(self, domain: ObservedDomain) -> None:
         """Add a domain that girginosvm did not create, running or not."""
+        if domain.id in self._state.section("warm_standbys"):
+            raise HostError("libvirt-refused", f"domain '{domain.name}' is already active")
         with self._state.edit("domains") as domains:
             live = domain if domain.power in (PowerState.RUNNING, PowerState.PAUSED) else None
             record = _Record(domain, live, domain.reason, domain.power)

@@ -5,7 +5,17 @@ from __future__ import annotations
 from pathlib import Path
 
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
-from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
+from girginosvm.hypervisor.drivers import (
+    CloudInitSeeds,
+    Domains,
+    Facts,
+    Images,
+    Leases,
+    Migrations,
+    Replicas,
+    Volumes,
+    WarmStandbys,
+)
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
@@ -19,6 +29,7 @@ from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, Fake
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, FakeSnapshots, FakeUsage
+from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
@@ -61,6 +72,7 @@ class FakeHost:
         self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")
         self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
+        self.warm_standbys: WarmStandbys = with_failpoints(FakeWarmStandbys(self.state, domains), "warm_standbys")
 
     async def close(self) -> None:
         """Stop listening for migrations and leases."""

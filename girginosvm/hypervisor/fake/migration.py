@@ -46,6 +46,7 @@ class FakeMigrations:
         """See ``Migrations``."""
         vm = spec.id
         await self._state.apply_faults("migrations.prepare_target")
+        self._domains.end_warm_standby(vm)
         if any(domain.id == vm for domain in await self._domains.observe()):
             raise HostError("domain-exists", f"libvirt on this host already has the VM {vm}")
         if vm not in self._servers:
@@ -165,6 +166,7 @@ class FakeMigrations:
     async def discard(self, vm: str, *, generation: int, keep_tpm: bool = False) -> None:
         """See ``Migrations``."""
         await self._state.apply_faults("migrations.discard")
+        self._domains.end_warm_standby(vm)
         server = self._servers.pop(vm, None)
         if server is not None:
             server.close()

@@ -23,7 +23,10 @@ from girginosvm.hypervisor.fake.state import FakeHostState
 
 def _existing_taps(state: FakeHostState) -> frozenset[str]:
     guests = (record.get("live") or {} for record in state.section("domains").values())
-    return frozenset(nic["tap"] for guest in guests for nic in guest.get("nics", ()))
+    waiting = (
+        tap for each in state.section("warm_standbys").values() if each["power"] != "stopped" for tap in each["taps"]
+    )
+    return frozenset(nic["tap"] for guest in guests for nic in guest.get("nics", ())).union(waiting)
 
 
 class FakeFilter:

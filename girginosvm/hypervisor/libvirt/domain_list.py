@@ -19,7 +19,7 @@ from girginosvm.core.host.hung_domains import NOT_RESPONDING
 from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
-from girginosvm.hypervisor.libvirt.managed_domains import metadata_of, write_metadata
+from girginosvm.hypervisor.libvirt.managed_domains import is_warm_standby, metadata_of, write_metadata
 from girginosvm.hypervisor.libvirt.states import to_power_state
 
 # The longest time from the first guest that a host shuts down to the host's next boot.
@@ -37,7 +37,8 @@ def list_domains(
         if domain.UUIDString() == SELFTEST_VM:  # must not be reported to the cluster as an unmanaged VM
             continue
         try:
-            domains.append(_observe(domain, ended_by_host, host_shutdown))
+            if not is_warm_standby(domain):
+                domains.append(_observe(domain, ended_by_host, host_shutdown))
         except libvirt.libvirtError as error:
             if not connection.isAlive():
                 raise

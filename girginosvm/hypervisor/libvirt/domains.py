@@ -35,6 +35,7 @@ from girginosvm.hypervisor.libvirt.guest_agents import read_addresses, request_r
 from girginosvm.hypervisor.libvirt.hung_qemu import kill_if_hung
 from girginosvm.hypervisor.libvirt.managed_domains import (
     find_domain,
+    is_warm_standby,
     look_up_domain,
     metadata_of,
     require_domain,
@@ -178,6 +179,7 @@ def _disk_sizes(connection: Any, vm: str) -> dict[str, int]:
 
 
 def _define(connection: Any, spec: DomainSpec) -> None:
+    end_warm_standby(connection, spec.id)
     domain = find_domain(connection, spec.id)
     name, reboots, previous = "", 0, ""
     if domain is not None:
@@ -271,6 +273,18 @@ def end_guest(domain: Any) -> None:
         has_ended = error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN or not domain.isActive()
         if not has_ended:
             raise
+
+
+def end_warm_standby(connection: Any, vm: str) -> None:
+    """End the warm standby of a VM, if it has one, and delete its definition and its UEFI variables."""
+    domain = look_up_domain(connection, vm)
+    if domain is None or not is_warm_standby(domain):
+        return
+    is_persistent = domain.isPersistent()
+    if domain.isActive():
+        end_guest(domain)
+    if is_persistent:
+        remove_definition(connection, domain, keep_tpm=True, keep_variables=False)
 
 
 def _reboot(connection: Any, vm: str, generation: int, count: int, force: bool) -> str:

@@ -70,7 +70,7 @@ class LibvirtFirmwareStates:
         file = await self._find_file(vm)
         with _as_host_error("restore the UEFI variables"):
             if file is not None and await _read_own_image(file) is None:
-                await _write_image(file, write_variables(await state_files.read_image(file.template), variables))
+                await replace_variables(file, variables)
 
     async def set_variables_aside(self, vm: str, directory: Path, *, generation: int) -> None:
         """See ``FirmwareStates``."""
@@ -114,6 +114,15 @@ class LibvirtFirmwareStates:
 
     def _local(self, path: Path) -> Path:
         return self._root / str(path).lstrip("/")
+
+
+async def replace_variables(file: VariableFile, variables: bytes) -> None:
+    """Give a domain that is off these variables. Without any, it gets those of its template when it starts."""
+    with _as_host_error("restore the UEFI variables"):
+        if variables:
+            await _write_image(file, write_variables(await state_files.read_image(file.template), variables))
+        else:
+            file.path.unlink(missing_ok=True)
 
 
 @contextlib.contextmanager

@@ -8,7 +8,17 @@ from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
-from girginosvm.hypervisor.drivers import CloudInitSeeds, Domains, Facts, Images, Leases, Migrations, Replicas, Volumes
+from girginosvm.hypervisor.drivers import (
+    CloudInitSeeds,
+    Domains,
+    Facts,
+    Images,
+    Leases,
+    Migrations,
+    Replicas,
+    Volumes,
+    WarmStandbys,
+)
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.guest_probe.driver import LibvirtGuestProbes
 from girginosvm.hypervisor.lease.driver import HostLeases
@@ -41,6 +51,7 @@ from girginosvm.hypervisor.vm_drivers import (
     Snapshots,
     Usage,
 )
+from girginosvm.hypervisor.warm_standby.driver import LibvirtWarmStandbys
 
 
 class LibvirtHost:
@@ -82,6 +93,7 @@ class LibvirtHost:
         self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(LibvirtGuestProbes(self._connection), "guest_probes")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
+        self.warm_standbys: WarmStandbys = with_failpoints(LibvirtWarmStandbys(self._connection), "warm_standbys")
 
     async def close(self) -> None:
         """Close the connections to libvirt."""

@@ -12,6 +12,7 @@ import libvirt
 
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.hung_domains import not_responding
+from girginosvm.core.host.warm_standbys import WARM_STANDBY_URI
 from girginosvm.hypervisor.libvirt.domain_xml import (
     METADATA_KEY,
     METADATA_URI,
@@ -23,7 +24,7 @@ from girginosvm.hypervisor.libvirt.hung_qemu import is_hung
 
 
 def look_up_domain(connection: Any, vm: str) -> Any | None:
-    """Return the domain with this id, also one that hangs, or None when there is none."""
+    """Return the domain with this id, also one that hangs or a warm standby, or None when there is none."""
     try:
         return connection.lookupByUUIDString(vm)
     except libvirt.libvirtError as error:
@@ -32,11 +33,28 @@ def look_up_domain(connection: Any, vm: str) -> Any | None:
         raise
 
 
+def warm_standby_mark(domain: Any) -> str | None:
+    """Return the metadata element of a warm standby, and None for any other domain or one that is gone."""
+    try:
+        return str(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, WARM_STANDBY_URI, 0))
+    except libvirt.libvirtError as error:
+        if error.get_error_code() in (libvirt.VIR_ERR_NO_DOMAIN_METADATA, libvirt.VIR_ERR_NO_DOMAIN):
+            return None
+        raise
+
+
+def is_warm_standby(domain: Any) -> bool:
+    """Return whether a domain is a warm standby, and so no VM."""
+    return warm_standby_mark(domain) is not None
+
+
 def find_domain(connection: Any, vm: str) -> Any | None:
-    """Return the domain with this id, or None when there is none. Raises HostError ``vm-not-responding`` for one that
-    hangs, since further calls for it would only occupy threads here and in libvirt."""
+    """Return the domain with this id, or None for none or a warm standby. Raises HostError ``vm-not-responding`` for
+    one that hangs, since further calls for it would only occupy threads here and in libvirt."""
     domain = look_up_domain(connection, vm)
-    if domain is not None and is_hung(domain):
+    if domain is None or is_warm_standby(domain):
+        return None
+    if is_hung(domain):
         raise not_responding(domain.name())
     return domain
 

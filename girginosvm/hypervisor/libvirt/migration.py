@@ -22,7 +22,7 @@ from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
-from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, remove_definition
+from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, end_warm_standby, remove_definition
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
@@ -126,6 +126,7 @@ def _create_control_directory() -> None:
 
 
 def _prepare(connection: Any, spec: DomainSpec) -> None:
+    end_warm_standby(connection, spec.id)
     domain = find_domain(connection, spec.id)
     if domain is not None:
         raise HostError("domain-exists", f"libvirt on this host already has the VM {domain.name()}")
@@ -232,6 +233,7 @@ def _cancel(connection: Any, vm: str) -> None:
 
 
 def _discard(connection: Any, vm: str, generation: int, *, keep_tpm: bool) -> None:
+    end_warm_standby(connection, vm)
     domain = look_up_domain(connection, vm)
     if domain is None:
         return

@@ -14,7 +14,7 @@ from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domains import end_guest
 from girginosvm.hypervisor.libvirt.guest_agents import request_shutdown
-from girginosvm.hypervisor.libvirt.managed_domains import find_running, look_up_domain, metadata_of
+from girginosvm.hypervisor.libvirt.managed_domains import find_running, is_warm_standby, look_up_domain, metadata_of
 
 
 class Guest(NamedTuple):
@@ -31,9 +31,10 @@ class RunningGuests:
     def __init__(self, libvirt_uri: str) -> None:
         self._connection = LibvirtConnection(libvirt_uri)
         self._known: dict[str, Guest] = {}
+        self._warm_standbys: set[str] = set()
 
     async def observe(self) -> tuple[Guest, ...]:
-        """Return all guests, except that of the self-test, which has nothing to lose."""
+        """Return all guests, except that of the self-test and warm standbys, which have nothing to lose."""
         return await self._connection.call_separately("listing guests", self._list, timeout_s=15)
 
     async def press_power_button(self, vm: str) -> None:
@@ -74,8 +75,13 @@ class RunningGuests:
         }
         domains.pop(SELFTEST_VM, None)
         for vm in domains.keys() - self._known.keys():
-            self._known[vm] = Guest(vm, domains[vm].name(), _is_managed(domains[vm]))
-        return tuple(self._known[vm] for vm in sorted(domains))
+            if vm in self._warm_standbys and domains[vm].state()[0] == libvirt.VIR_DOMAIN_PAUSED:
+                continue
+            if is_warm_standby(domains[vm]):
+                self._warm_standbys.add(vm)
+            else:
+                self._known[vm] = Guest(vm, domains[vm].name(), _is_managed(domains[vm]))
+        return tuple(self._known[vm] for vm in sorted(domains) if vm in self._known)
 
 
 def _has_job(domain: Any) -> bool:

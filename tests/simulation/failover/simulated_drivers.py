@@ -80,6 +80,7 @@ class SimulatedMigrations(FakeMigrations):
 
     async def prepare_target(self, spec):
         await self._state.apply_faults("migrations.prepare_target")
+        self._domains.end_warm_standby(spec.id)
 
     def _switch_disks(self, spec, used):
         node = self._node

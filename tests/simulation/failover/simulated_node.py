@@ -25,6 +25,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reconciler import ReplicaReconciler
 from girginosvm.features.uefi.reconciler import UefiReconciler
 from girginosvm.features.vm.on_host.reconciler import VmReconciler
+from girginosvm.features.warm_standby.reconciler import WarmStandbyReconciler
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
@@ -33,6 +34,7 @@ from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
+from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.guard import Guard
@@ -53,6 +55,7 @@ RECONCILERS = (
     FailoverReconciler,
     FailedStartReconciler,
     UefiReconciler,
+    WarmStandbyReconciler,
 )
 READS = ("observe", "read_variables", "problem", "progress", "facts", "networks")
 COMMIT_TIMEOUT_S = 3
@@ -195,6 +198,7 @@ class SimulatedNode:
             "leases": HostLeases(self.lease_files, self.frame_filter),
             "migrations": SimulatedMigrations(self),
             "volumes": FakeVolumes(self.state),
+            "warm_standbys": FakeWarmStandbys(self.state, self.domains),
         }
         host = SimpleNamespace(
             **{name: _SlowDriver(self, name, driver) for name, driver in drivers.items()},
@@ -226,7 +230,7 @@ class SimulatedNode:
         async with asyncio.TaskGroup() as group:
             controllers.start(group, [create(context) for create in RECONCILERS])
             async for _ in self.domains.events():
-                for name in ("vm", "network"):
+                for name in ("vm", "network", "warm_standby"):
                     controllers.trigger(name)
 
     async def _read(self, fetch):

@@ -15,6 +15,7 @@ from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
+from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from tests.simulation.walk import drivers
@@ -38,6 +39,7 @@ class Host:
         self.routing, self.neighbours = FakeRouting(state), FakeNeighbours(state)
         self.devices, self.guest_agents = FakeDevices(state, self.domains), FakeGuestAgents(state, self.domains)
         self.firmware = FakeFirmwareStates(state, self.domains)
+        self.warm_standbys = FakeWarmStandbys(state, self.domains)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
         self.open_for_agent()
 

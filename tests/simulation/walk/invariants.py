@@ -96,7 +96,15 @@ class _NodeAudit:
         yield from (f"replicas: {each.vm} is {each.disk}" for each in replicas if each.disk != "up-to-date")
         snapshots = [each.id for vm in self._vms for each in self._cluster.list("ListSnapshots", vm=vm.id)]
         yield from _compare("snapshots", self._snapshots_outside_retained_disks(), snapshots)
-        yield from _compare("seeds", self._section("seeds").values(), [vm.id for vm in self._vms if not vm.adopted])
+        # The seed of a VM on another node may stay while this one could start a warm standby for it.
+        waiting = {vm.id for vm in self._cluster.vms() if vm.node != self._node.name and vm.desired == "on"}
+        waiting &= {each.vm_id for each in replicas}
+        yield from (f"warm standbys: {vm} needs none" for vm in self._section("warm_standbys").keys() - waiting)
+        seeds = [
+            vm for vm in self._section("seeds").values() if vm not in waiting or vm in self._section("warm_standbys")
+        ]
+        listed = [vm.id for vm in self._vms if not vm.adopted]
+        yield from _compare("seeds", seeds, [*listed, *self._section("warm_standbys")])
         images = [
             image.id
             for image in self._cluster.list("ListImages")

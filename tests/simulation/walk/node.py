@@ -115,7 +115,8 @@ class Node:
         reporter = Reporter(self.propose)
         reporter.start(self.cluster.engine.reader.applied_index)
         context = self.create_context(reporter.report)
-        self.host.domains.on_event = lambda: [controllers.trigger(name) for name in ("vm", "network", "arpguard")]
+        followers = ("vm", "network", "arpguard", "warm_standby")
+        self.host.domains.on_event = lambda: [controllers.trigger(name) for name in followers]
         async with asyncio.TaskGroup() as group:
             for without_quorum in (True, False):
                 reconcilers = feature_reconcilers(REGISTRY, context, without_quorum=without_quorum)

@@ -17,6 +17,7 @@ from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, LabNode
 from tests.support.lab.remote_drbd_release import DRBD_ADDRESS, NUMBER_OFFSET
 from tests.support.lab.remote_replicas import start_service
+from tests.support.lab.warm_standbys import vm_pids
 
 # QEMU runs as root, since these hosts have no cgroups and their devices no other owner.
 QEMU_CONF = 'user = "root"\ngroup = "root"\nsecurity_driver = "none"\ncgroup_controllers = []\nremember_owner = 0\n'
@@ -55,7 +56,7 @@ class DrbdNode:
 
     def qemu_pids(self) -> list[str]:
         """The processes of its VMs."""
-        return self.host.run("pidof", "qemu-system-x86_64", check=False).stdout.split()
+        return vm_pids(self.host)
 
     def isolate(self) -> None:
         """Take its links to the other nodes down."""

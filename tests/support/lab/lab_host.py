@@ -22,6 +22,7 @@ from pathlib import Path
 from tests.support.lab import kvm, machine
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, Namespaces, Startable, run_command, wait_until
+from tests.support.lab.warm_standbys import is_warm_standby
 
 LIBVIRTD_CONF = """\
 auth_unix_ro = "none"
@@ -184,13 +185,15 @@ class LabHost(Startable):
                 arguments[pid] = Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace").split("\0")
         return arguments
 
-    def qemu_pids(self) -> list[int]:
+    def qemu_pids(self, *, with_warm_standbys: bool = False) -> list[int]:
         """The QEMU processes of VMs. Those with which libvirt probes QEMU have no guest name."""
-        return [
-            pid
-            for pid, arguments in self.command_lines().items()
-            if any(argument.startswith("guest=") for argument in arguments)
-        ]
+        pids = []
+        for pid, arguments in self.command_lines().items():
+            with contextlib.suppress(OSError):  # the process has just ended
+                is_guest = any(argument.startswith("guest=") for argument in arguments)
+                if is_guest and (with_warm_standbys or not is_warm_standby(pid, arguments)):
+                    pids.append(pid)
+        return pids
 
     def _libvirtd_answers(self) -> bool:
         self._namespaces.check_alive()

@@ -8,6 +8,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from girginosvm.core.host.warm_standbys import WARM_STANDBY_URI
 from tests.support.lab.lab_host import LabHost
 
 
@@ -25,7 +26,8 @@ def _status(host: LabHost) -> str:
     """Return libvirt's status file of the guest, which can be read while libvirtd is stopped."""
     for file in (host.state / "run/libvirt/qemu").glob("*-????????.xml"):
         with suppress(FileNotFoundError):
-            return file.read_text()
+            text = file.read_text()
+            return "" if WARM_STANDBY_URI in text else text
     return ""
 
 

@@ -35,6 +35,7 @@ _ROW_ERRORS: Final = (NotFound, LookupError, ValueError, msgspec.MsgspecError)
 _ON_THIS_NODE: Final = "vm.node = ?"
 _ONE_VM: Final = "vm.id = ?"
 _ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
+_STANDBY: Final = "vm.id IN (SELECT r.vm FROM replica r JOIN vm v ON v.id = r.vm WHERE r.node = ? AND r.node <> v.node)"
 _LATER_STOP: Final = """SELECT 1 FROM operation
   WHERE subject_id = ? AND kind = 'vm.stop' AND (state = 'running' OR created_index > ?) LIMIT 1"""
 
@@ -88,6 +89,11 @@ def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
     Their disks still have the paths on the source.
     """
     return _load(reader, context, _ARRIVING)
+
+
+def standby_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
+    """Return the VMs whose standby node is the context's, as they would run there, in order of ID."""
+    return _load(reader, context, _STANDBY)
 
 
 def desired_vm(reader: Reader, context: NodeContext, vm: str) -> DesiredVm:

@@ -75,9 +75,10 @@ class Adopt(msgspec.Struct, frozen=True):
 
 
 class Start(msgspec.Struct, frozen=True):
-    """Start or resume the guest."""
+    """Start or resume the guest. ``is_warm``: activate its warm standby, or else define the domain first."""
 
     reason: str
+    is_warm: bool = False
 
 
 class Shutdown(msgspec.Struct, frozen=True):
@@ -157,6 +158,7 @@ class ObservedVm(msgspec.Struct, frozen=True):
     request_confirmed: bool = False  # the cluster has confirmed that the present request is not too old
     host_shuts_down: bool = False  # the host is shutting all guests down
     unreadable: frozenset[str] = frozenset()  # directories and volume groups whose volumes cannot be seen now
+    has_warm_standby: bool = False  # it has no domain yet. Defining one would end its warm standby
 
 
 def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
@@ -173,8 +175,9 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     if pending := _pending_image(desired, observed):
         return (Wait(pending, is_expected=pending.code != "step.image-fails"),)
     steps = _plan_files(desired, observed)
-    if pending := _pending_replica(desired, observed):  # defining the domain meanwhile makes a failover faster
-        return (*steps, *(() if has_guest(domain) else _plan_definition(desired, domain)), Wait(pending))
+    if pending := _pending_replica(desired, observed):  # defining the domain meanwhile makes a cold start faster
+        has_qemu = has_guest(domain) or observed.has_warm_standby
+        return (*steps, *(() if has_qemu else _plan_definition(desired, domain)), Wait(pending))
     if desired.power == "off":
         return (*steps, *_plan_stopped(desired, observed))
     return (*steps, *_plan_running(desired, observed))
@@ -273,6 +276,8 @@ def _plan_running(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return (Wait(reason),)
     if _guest_shut_down(desired, observed.domain):
         return (Done(),)
+    if observed.has_warm_standby and not observed.host_shuts_down:
+        return (Start("its desired state is on", is_warm=True), Done())
     return (*_plan_definition(desired, observed.domain), *_plan_guest(desired, observed))
 
 

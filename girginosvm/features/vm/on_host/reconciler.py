@@ -34,6 +34,7 @@ from girginosvm.features.vm.on_host.task_executor import TaskExecutor
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm, split_report
 from girginosvm.features.vm.tasks import decode_task
 from girginosvm.features.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
 
 # Serial logs are checked for rotation at this interval, in which a serial port writes a few MiB at most.
 _LOG_ROTATION_MS: Final = 10_000
@@ -123,7 +124,8 @@ class VmReconciler:
         host = await self._observe(vms, queue)
         self._report_unmanaged({*others, *broken, *(vm.id for vm in vms)}, host, queue)
         if self._context.clock.monotonic_ms() >= self._next_log_rotation_ms:
-            await asyncio.to_thread(self._rotate_serial_logs, vms, host)
+            copies = [] if self._next_log_rotation_ms else await self._context.read(self._load_copies)
+            await asyncio.to_thread(self._rotate_serial_logs, vms, {*host.domains, *copies})
             self._next_log_rotation_ms = self._context.clock.monotonic_ms() + _LOG_ROTATION_MS
         self._generations = {vm.id: vm.generation for vm in vms}
         self._deleted = frozenset(vm.id for vm in vms if vm.deletion)
@@ -179,10 +181,14 @@ class VmReconciler:
             await self._context.propose(report)
         self._reported_unmanaged = encoded
 
-    def _rotate_serial_logs(self, vms: tuple[DesiredVm, ...], host: HostState) -> None:
+    def _load_copies(self, reader: Reader) -> list[str]:
+        """Return the VMs that may have a warm standby here, which has opened their serial log."""
+        return reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (self._context.node,))
+
+    def _rotate_serial_logs(self, vms: tuple[DesiredVm, ...], others: set[str]) -> None:
         if not self._next_log_rotation_ms:  # logs of deleted VMs that earlier releases, or a crash, have left
             with contextlib.suppress(OSError):
-                remove_orphaned_logs(self._context.serial_log_path("").parent, {*host.domains, *(vm.id for vm in vms)})
+                remove_orphaned_logs(self._context.serial_log_path("").parent, {*others, *(vm.id for vm in vms)})
         for vm in vms:
             with contextlib.suppress(OSError):  # one log that cannot be rotated must not stop the work on VMs
                 if rotate(self._context.serial_log_path(vm.id)):
@@ -333,6 +339,7 @@ class VmReconciler:
             host_shuts_down=self._context.host_shutdown.has_begun(),
             request_confirmed=state.confirmed_generation == vm.generation,
             unreadable=host.unreadable,
+            has_warm_standby=domain is None and vm.id in self._context.warm_standbys.usable,
         )
 
     def _report_if_changed(self, vm: DesiredVm, queue: WorkQueue, report: ReportVm) -> None:

@@ -9,6 +9,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
+from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.closed_interfaces import wait_for_old_guest
 from girginosvm.features.context import NodeContext
@@ -109,15 +110,19 @@ class StepExecutor:
         domains, generation = self._context.host.domains, vm.generation
         match step:
             case plans.EnsureSeed():
-                await self._context.host.seeds.ensure(self._seed_spec(vm))
+                async with self._context.warm_standbys.lock(vm.id):
+                    await self._context.host.seeds.ensure(self.seed_spec(vm))
             case plans.Define():
                 await self._define(vm)
             case plans.Adopt():
                 await self._examine_adopted(vm)
                 await domains.adopt(vm.id, generation=generation)
+            case plans.Start(is_warm=True):
+                if not await self._activate_warm_standby(vm):
+                    await self._define(vm)
+                    await self._start(vm)
             case plans.Start():
-                await self._restore_variables(vm)
-                await domains.start(vm.id, generation=generation, reboots=vm.reboot_requests)
+                await self._start(vm)
             case plans.Shutdown():
                 await domains.shutdown(vm.id, generation=generation)
             case plans.PowerOff():
@@ -131,10 +136,31 @@ class StepExecutor:
                 await wait_for_old_guest(self._context, vm.id)  # the deletion frees its addresses
                 await self._remove_files(vm, paths)
 
+    async def _start(self, vm: DesiredVm) -> None:
+        await self._restore_variables(vm)
+        await self._context.host.domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests)
+
+    async def _activate_warm_standby(self, vm: DesiredVm) -> bool:
+        """Return whether the VM runs now. After any error it is started cold, which reports a problem that remains."""
+        context, variables = self._context, b""
+        if vm.firmware == Firmware.UEFI:
+            variables = await context.read(lambda reader: uefi.logged_variables(reader, context, vm.id, vm.firmware))
+        spec, reason = WarmStandbySpec(self.domain_spec(vm), variables), "it is missing or outdated"
+        try:
+            async with context.warm_standbys.lock(vm.id):
+                if await context.host.warm_standbys.activate(spec, reboots=vm.reboot_requests):
+                    context.log.info("warm-standby.activated", vm=vm.name)
+                    return True
+        except HostError as error:
+            reason = error.detail
+        context.log.warning("warm-standby.unusable", vm=vm.name, detail=reason)
+        return False
+
     async def _define(self, vm: DesiredVm) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.set_outdated_variables_aside(self._context, vm.id)
-        await self._context.host.domains.define(self.domain_spec(vm))
+        async with self._context.warm_standbys.lock(vm.id):
+            await self._context.host.domains.define(self.domain_spec(vm))
         await self._restore_variables(vm)
 
     async def _restore_variables(self, vm: DesiredVm) -> None:
@@ -155,13 +181,18 @@ class StepExecutor:
     async def _remove_files(self, vm: DesiredVm, disks: tuple[str, ...]) -> None:
         for path in (*disks, *vm.memory_files):
             await self._context.host.volumes.remove(path)
-        await self._context.host.seeds.remove(str(self._context.seed_path(vm.id)))
-        serial_log.remove(self._context.serial_log_path(vm.id))
-        self._context.load_history_path(vm.id).unlink(missing_ok=True)
-        for kind in ("vnc", "serial"):  # QEMU leaves its sockets behind when it is killed
-            self._context.settings.runtime_path("vm", f"{vm.id}.{kind}").unlink(missing_ok=True)
+        await self.remove_host_files(vm.id)
 
-    def _seed_spec(self, vm: DesiredVm) -> SeedSpec:
+    async def remove_host_files(self, vm: str) -> None:
+        """Delete the seed, the serial log, the load history and the sockets of a VM."""
+        await self._context.host.seeds.remove(str(self._context.seed_path(vm)))
+        serial_log.remove(self._context.serial_log_path(vm))
+        self._context.load_history_path(vm).unlink(missing_ok=True)
+        for kind in ("vnc", "serial"):  # QEMU leaves its sockets behind when it is killed
+            self._context.settings.runtime_path("vm", f"{vm}.{kind}").unlink(missing_ok=True)
+
+    def seed_spec(self, vm: DesiredVm) -> SeedSpec:
+        """Return the specification of a VM's cloud-init seed."""
         return SeedSpec(
             machine=vm.id,
             hostname=vm.name,

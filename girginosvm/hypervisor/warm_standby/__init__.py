@@ -1,0 +1,1 @@
+"""Paused QEMUs that wait for a failover, on a host with libvirt."""

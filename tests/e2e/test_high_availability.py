@@ -15,6 +15,7 @@ from tests.support.lab.counting_vm import CountingVm
 from tests.support.lab.drbd_nodes import DrbdNode, EmulatedNode, SplitNode
 from tests.support.lab.kernel_cluster import KernelCluster
 from tests.support.lab.lab_node import LabNode
+from tests.support.lab.warm_standbys import has_warm_standby
 
 pytestmark = pytest.mark.lab
 
@@ -77,11 +78,13 @@ def test_vm_continues_with_its_last_write_after_power_failure(vm: CountingVm) ->
 def test_isolated_vm_loses_disk_and_network_before_it_gets_them_elsewhere(vm: CountingVm) -> None:
     old, standby = vm.node, vm.standby
     assert (is_in_set(vm, old, "closed"), is_in_set(vm, standby, "closed")) == (False, True)
+    vm.cluster.wait_for("/v1/vms", lambda _: has_warm_standby(standby.host, vm.id), "the warm standby")
     old.isolate()
     vm.cluster.wait_for("/v1/vms", lambda _: not is_in_set(vm, standby, "closed"), "open interfaces")
     assert [is_in_set(vm, old, name) for name in ("enforced", "leased")] == [True, False]
     assert vm.wait_for_failover(standby)["facts"]["rule"] == "fast"
     wait_for_network(vm)
+    assert "unpaused" in standby.host.run("virsh", "domstate", "--reason", vm.id).stdout  # not started cold
     assert old.qemu_pids()
     # The standby node may have one more write, whose answer was lost.
     assert vm.wait_for_write(standby)[0] - vm.counts(old)[-1] in (1, 2)

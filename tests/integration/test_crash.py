@@ -31,6 +31,7 @@ from tests.integration.test_recover import RECOVERY_FAILPOINTS
 from tests.integration.test_replicas import REPLICA_FAILPOINTS
 from tests.integration.test_two_nodes import COPY_FAILPOINTS
 from tests.integration.test_uefi_variables import FIRMWARE_FAILPOINTS
+from tests.integration.test_warm_standbys import WARM_STANDBY_FAILPOINTS
 from tests.support import node_audit, snapshot_failpoints
 from tests.support.crash_cases import (
     CRASH_CASES,
@@ -83,6 +84,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *REAL_VOLUME,
         *REPLICA_FAILPOINTS,
         *FIRMWARE_FAILPOINTS,
+        *WARM_STANDBY_FAILPOINTS,
         *PROBE_FAILPOINTS,
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,

@@ -46,8 +46,9 @@ class FakeWarmStandbys:
             }
 
     async def activate(self, spec: WarmStandbySpec, *, reboots: int = 0) -> bool:
-        """See ``WarmStandbys``."""
-        await self._state.apply_faults("warm_standbys.activate")
+        """See ``WarmStandbys``. A host that cannot define or start a domain cannot do this either."""
+        for method in ("warm_standbys.activate", "domains.define", "domains.start"):
+            await self._state.apply_faults(method)
         if not self._is_usable(spec):
             return False
         self._domains.define_now(spec.domain)

@@ -42,7 +42,7 @@ _NODE_FAULTS = {
     "agent-hangs": lambda node: setattr(node, "agent_hangs", True),
     "qemu-killed": _kill_qemu,
     "guard-killed": lambda node: node.kill("guard"),
-    "libvirt-dead": lambda node: setattr(node.state, "broken", ("domains.", "migrations.")),
+    "libvirt-dead": lambda node: setattr(node.state, "broken", ("domains.", "migrations.", "warm_standbys.")),
     # What one-way loss, a full disk below the log, a damaged log and an entry of a newer release mean for a node.
     "proposals-lost": lambda node: _cut(f"{node.id} proposals")(node.cluster),
     "log-stalled": lambda node: _cut(f"{node.id} log")(node.cluster),

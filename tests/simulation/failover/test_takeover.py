@@ -248,7 +248,8 @@ async def interrupt_standby(fault, step, cluster):
         cluster.second.start()
     await check_recovery(cluster, vm)
     assert cluster.answering(vm) == [cluster.second]
-    assert fault == "second-power" or steps(cluster, cluster.second).count("domains.start") == 1
+    starts = [name for name in steps(cluster, cluster.second) if name in ("domains.start", "warm_standbys.activate")]
+    assert fault == "second-power" or len(starts) == 1
     return bool(was_reached)
 
 

@@ -161,7 +161,7 @@ async def test_activated_vm_has_the_variables(driver: Driver, standbys: WarmStan
 
 
 @pytest.mark.host
-@pytest.mark.parametrize("fault", ["refuses the second disk", "hangs"])
+@pytest.mark.parametrize("fault", ["refuses the second disk", pytest.param("hangs", marks=pytest.mark.soak)])
 async def test_vm_starts_cold_after_a_failed_activation(qemu: QemuDriver, fault: str, monkeypatch) -> None:
     spec, standbys = vm_spec(qemu), standbys_of(qemu)
     await standbys.ensure(WarmStandbySpec(spec))

@@ -205,6 +205,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "pinning",
             "processor",
             "uefi",
+            "warm_standby",
             "liveness",
             "guest_probe",
             "reprotection",

@@ -183,7 +183,7 @@ def test_link_that_fails_during_migration_leaves_one_vm_with_its_writes(vm: Coun
     conditions = {
         "requested": "true",
         "two-primaries": "drbdsetup events2 --now | grep -q '^exists resource.*Primary'",
-        "two-processes": "pidof qemu-system-x86_64",
+        "two-processes": "grep -qs -e '-incomin[g]' /proc/[0-9]*/cmdline",
     }
     (target.kernel if stage == "two-primaries" else target.host).run(
         "sh", "-c", f"until {conditions[stage]}; do sleep 0.3; done", timeout=120

@@ -18,6 +18,7 @@ DRIVER_FILES = (
     "hypervisor/fake/",
     "hypervisor/firmware/",
     "hypervisor/guest_probe/",
+    "hypervisor/warm_standby/",
     "hypervisor/lease/",
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",

@@ -77,6 +77,8 @@ const LISTS_BY_TABLE = {
   ha_policy: ["failover", "protections"],
   guest_probe: ["probes"],
   vm_option: ["probes"],
+  failback_vm: ["protections"],
+  former_node: ["protections"],
   ha_vm: ["protections"],
   ha_decision: ["decisions", "protections"],
   operation: ["operations"],

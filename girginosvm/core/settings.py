@@ -73,6 +73,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     ha_warm_standby: bool = True
     # Seconds that guests get when the host shuts down. systemd itself ends a shutdown after 30 minutes.
     shutdown_timeout: Annotated[int, msgspec.Meta(ge=1, le=1500)] = 180
+    # Seconds that VMs with high availability get before that, to migrate to their standby nodes; 0: they do not move.
+    shutdown_migration_timeout: Annotated[int, msgspec.Meta(ge=0, le=1200)] = 300
     # Size of the journal's files, and the number of entries after which applied files are deleted.
     journal_segment_bytes: Annotated[int, msgspec.Meta(ge=4096, le=2**30)] = 16 * 1024 * 1024
     journal_compact_entries: Annotated[int, msgspec.Meta(ge=1, le=2**31)] = 20_000
@@ -126,7 +128,7 @@ _CARD_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{0,15}")
 # An empty variable is mostly an accident. For these it must not replace the file's value by "all" or "any".
 _NOT_RESET_BY_VARIABLE: Final = ("bind", "libvirt_uri")
 _SIZE_SUFFIXES: Final = ("_mb", "_mib", "_bytes")
-_DURATIONS: Final = ("stale_after", "ha_flap_cooldown", "shutdown_timeout")  # in seconds
+_DURATIONS: Final = ("stale_after", "ha_flap_cooldown", "shutdown_timeout", "shutdown_migration_timeout")  # in seconds
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
 
 

@@ -1,12 +1,14 @@
 """Shuts all guests of this host down. This is what stopping ``girginosvm-guests.service`` does.
 
-It talks to libvirt only, so it works without the agent and without a quorum. docs/adr/0022 has the reasons.
+It talks to libvirt only, so it works without the agent and without a quorum. docs/adr/0022 has the reasons. If the host
+goes off and has both, its VMs with high availability move away (``shutdown_moves.py``).
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import os
 import time
 from typing import Final, NoReturn
@@ -19,6 +21,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon.process import raise_open_file_limit
+from girginosvm.daemon.shutdown_moves import moving_vms_away
 from girginosvm.hypervisor import systemd_units
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.libvirt.running_guests import Guest, RunningGuests
@@ -28,6 +31,8 @@ _POLL_S: Final = 0.5
 _REPEAT_S: Final = 10.0
 # libvirt may be restarting. One that is stopped is not started again while the host shuts down.
 _LIBVIRT_PATIENCE_S: Final = 20.0
+# For live migrations and the guests' own shutdown together. systemd itself ends a shutdown after 30 minutes.
+_TOTAL_LIMIT_S: Final = 1500
 
 
 class GuestShutdown:
@@ -167,12 +172,25 @@ async def _shut_down(config: Settings, log: Logger) -> bool:
         timeout_s=config.shutdown_timeout,
         with_unmanaged=is_going_off and not await systemd_units.is_active(systemd_units.LIBVIRT_GUESTS_UNIT),
     )
-    began_s = time.monotonic()
+    moves = await _moves(config, log) if is_going_off else contextlib.nullcontext()
+    left_s: float = config.shutdown_timeout
     try:
-        return await shutdown.run()
+        async with moves:
+            began_s = time.monotonic()
+            try:
+                return await shutdown.run()
+            finally:
+                left_s -= time.monotonic() - began_s
     except HostError as error:
         log.error("guests.unknown", detail=f"guests that are still on cannot be shut down: {error.detail}")
         return False
     finally:
-        left_s = config.shutdown_timeout - (time.monotonic() - began_s)
         await wait_for_end_of_grants(LeaseFiles(config.runtime_path("leases")), SystemClock(), left_s)
+
+
+async def _moves(config: Settings, log: Logger) -> contextlib.AbstractAsyncContextManager[None]:
+    """Return the context in which the guests of a host that goes off are shut down."""
+    if not (config.shutdown_migration_timeout and await systemd_units.is_active(systemd_units.AGENT_UNIT)):
+        return contextlib.nullcontext()
+    timeout_s = min(config.shutdown_migration_timeout, _TOTAL_LIMIT_S - config.shutdown_timeout)
+    return moving_vms_away(HostShutdown(config.runtime_path()), SystemClock(), log, migration_timeout_s=timeout_s)

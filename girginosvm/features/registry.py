@@ -44,6 +44,8 @@ FEATURES: Final = (
     "warm_standby",
     "failback",
     "ha_settings",
+    "host_shutdown",
+    "lost_devices",
     "liveness",
     "guest_probe",
     "reprotection",

@@ -32,6 +32,10 @@ class Bridges(Protocol):
         """Return the addresses and routes that the host uses itself, those of its bridges included."""
         ...
 
+    async def has_lost_uplink(self, name: str) -> bool:
+        """Return whether a bridge has ports other than taps, such as cards or VLANs, and none of them has a carrier."""
+        ...
+
     async def ensure(self, spec: BridgeSpec) -> None:
         """Create the bridge and bring it up, for ``nat`` with gateway address, routing and NAT. Undo what an earlier
         network on it needed. A bridge of the host that needs no change is left alone. Raises HostError

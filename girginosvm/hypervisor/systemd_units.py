@@ -11,6 +11,7 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor import process
 
+AGENT_UNIT: Final = "girginosvm.service"
 GUESTS_UNIT: Final = "girginosvm-guests.service"
 LIBVIRT_GUESTS_UNIT: Final = "libvirt-guests.service"
 # The script has the defaults, which distributions change, and reads the settings after them. AlmaLinux first.

@@ -114,6 +114,7 @@ MESSAGE_SOURCES = (
     "features/drill/prediction.py",
     "features/drill/queries.py",
     "features/ha/failed_starts.py",
+    "features/lost_devices/commands.py",
     "features/uefi/service.py",
     "features/processor/overview.py",
     "features/migration/start.py",

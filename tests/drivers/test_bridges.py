@@ -241,3 +241,24 @@ async def test_gateway_mac_is_stable(namespace: str, existing: bool) -> None:
     for n in (1, 2, 3, *([9] if existing else [])):
         run_program("ip", "link", "del", f"gvm{n}")
         assert read_mac(NAT.name) == mac
+
+
+@pytest.mark.host
+async def test_uplink_is_lost_when_no_card_of_the_bridge_has_a_carrier(namespace: str) -> None:
+    bridges = NetlinkBridges()
+
+    async def is_lost_after(*lines: str) -> bool:
+        for line in lines:
+            run_program("ip", *line.split())
+        return await bridges.has_lost_uplink("br-lan")
+
+    def add_card(name: str) -> tuple[str, str]:
+        return f"link add {name} type veth peer name {name}-switch", f"link set {name} master br-lan up"
+
+    assert not await is_lost_after()
+    assert not await is_lost_after("link add br-lan up type bridge", "tuntap add gvm1 mode tap")
+    assert not await is_lost_after("link set gvm1 master br-lan up")
+    assert await is_lost_after(*add_card("one"))
+    assert not await is_lost_after(*add_card("two"), "link set two-switch up")
+    assert await is_lost_after("link set two-switch down")
+    assert not await is_lost_after("link set one-switch up")

@@ -81,3 +81,25 @@ async def test_copy_that_was_attached_without_a_connection_is_not_known_to_be_up
         assert attached.known_disk == "consistent"
         hosts.restore(first)
         await other.wait_for(vm, lambda replica: are_equal(replica) and replica.was_connected, "the comparison")
+
+
+async def test_guest_can_move_from_a_primary_without_a_disk(hosts: ReplicaHosts) -> None:
+    async with equal_copies(hosts, "on both") as (first, second):
+        vm, source, target = first.vm, hosts.first, hosts.second
+        await detach(source, target, first)
+        for host in (source, target):
+            await host.replicas.allow_two_primaries(vm, allowed=True)
+        await target.replicas.promote(vm)
+        await source.write(first, "by the source")
+        assert await target.read(second) == "by the source"
+        await source.wait_for(vm, lambda replica: replica.peer_disk == "up-to-date", "the other copy")
+        await target.wait_for(vm, lambda replica: replica.primary and replica.is_compared, "the promotion")
+        await target.write(second, "by the target")
+        await source.replicas.demote(vm)
+        for host in (source, target):
+            await host.replicas.allow_two_primaries(vm, allowed=False)
+        await source.replicas.ensure(first)
+        await source.wait_for(vm, are_equal, "equal copies")
+        await target.replicas.demote(vm)
+        await source.replicas.promote(vm)
+        assert await source.read(first) == "by the target"

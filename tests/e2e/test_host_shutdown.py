@@ -51,6 +51,11 @@ def last_events(node: AlmaLinuxHost) -> dict[str, str]:
     return {entry["vm"]: entry["event"] for entry in entries if "vm" in entry}
 
 
+def shorten_timeout(node: AlmaLinuxHost) -> None:
+    file, line = node.files / "etc/girginosvm/girginosvm.toml", 'shutdown_timeout = "3s"\n'
+    file.write_text(file.read_text().replace(line, "") + line)
+
+
 def shutdown_checks(node: AlmaLinuxHost) -> list[str]:
     report = json.loads(node.run("girginosvm", "doctor", "-f", "json", check=False).stdout)
     return [check["code"] for check in report["checks"] if check["name"] == "shutdown"]
@@ -76,8 +81,7 @@ def test_guest_that_is_paused_while_booting_is_shut_down_and_stays_off_until_the
 
 def test_late_guests_are_powered_off_without_agent_and_raft_and_start_after_the_boot(node: AlmaLinuxHost) -> None:
     deaf, hung = (create(node, name, "blank") for name in ("deaf", "hung"))
-    with (node.files / "etc/girginosvm/girginosvm.toml").open("a") as settings:
-        settings.write('shutdown_timeout = "3s"\n')
+    shorten_timeout(node)
     node.run("systemctl", "stop", "girginosvm", "girginosvm-raft")
     node.run("kill", "-STOP", (node.files / f"run/libvirt/qemu/{hung}.pid").read_text())
 
@@ -90,3 +94,17 @@ def test_late_guests_are_powered_off_without_agent_and_raft_and_start_after_the_
     for name in ("deaf", "hung"):
         node.wait_for_vm(name, "running")
     assert sorted(node.run("virsh", "list", "--name").stdout.split()) == [deaf, hung]
+
+
+@pytest.mark.soak
+def test_agent_is_asked_for_moves_before_and_after_the_guests_go_off(node: AlmaLinuxHost) -> None:
+    """Its answers show that systemd stops it only after the unit."""
+    shorten_timeout(node)
+    create(node, "last", "blank")
+    node.shut_down()
+    node.start()
+    lines = node.run("journalctl", "-o", "cat", "-u", UNIT).stdout.splitlines()
+    events = [json.loads(line)["event"] for line in lines if line.startswith("{")]
+    since_first_answer = events[events.index("vms.moving") :]
+    assert (events.count("vms.moving"), events[-1], "vms.not-moved" in events) == (2, "vms.moving", False)
+    assert "guest.powered-off" in since_first_answer

@@ -155,6 +155,7 @@ CREATE TABLE liveness_node_setting (node TEXT PRIMARY KEY, dead_after_ms INTEGER
 CREATE TABLE liveness_policy (
   id INTEGER PRIMARY KEY CHECK (id = 1), dead_after_ms INTEGER, is_inherited INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE lost_uplink (node TEXT NOT NULL, bridge TEXT NOT NULL, PRIMARY KEY (node, bridge)) STRICT, WITHOUT ROWID;
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, incarnation TEXT NOT NULL, feature_level INTEGER NOT NULL, event_chain BLOB NOT NULL
@@ -208,8 +209,9 @@ CREATE TABLE node_capability (
   node TEXT PRIMARY KEY, capabilities TEXT NOT NULL, huge_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE node_cordon (
-  node TEXT NOT NULL, holder TEXT NOT NULL CHECK (holder IN ('person', 'maintenance', 'drain')), why TEXT NOT NULL,
-  actor TEXT NOT NULL, at_ms INTEGER NOT NULL, moves_vms INTEGER NOT NULL DEFAULT 0, PRIMARY KEY (node, holder)
+  node TEXT NOT NULL, holder TEXT NOT NULL CHECK (holder IN ('person', 'maintenance', 'drain', 'shutdown')),
+  why TEXT NOT NULL, actor TEXT NOT NULL, at_ms INTEGER NOT NULL, moves_vms INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (node, holder)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER reserve_domain_added AFTER INSERT ON node_domain BEGIN
   DELETE FROM node_reserve WHERE node IN (SELECT new.node UNION SELECT replica.node FROM vm JOIN replica ON replica.vm = vm.id WHERE vm.node = new.node);
@@ -501,7 +503,8 @@ CREATE TRIGGER firewall_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM security_group_use WHERE vm = old.id;
 END;
 CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
-  DELETE FROM former_node WHERE vm = new.id AND node = new.node;
+  DELETE FROM former_node WHERE vm = new.id AND node = new.node
+    AND NOT EXISTS (SELECT 1 FROM vm_home WHERE vm = new.id AND node <> new.node);
 END;
 CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
   DELETE FROM vm_migration WHERE vm = old.id;

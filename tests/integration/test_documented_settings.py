@@ -81,6 +81,7 @@ def samples(root: Path) -> Values:
         "ha_global_max_per_min": 2,
         "quorum_required": False,
         "shutdown_timeout": 600,
+        "shutdown_migration_timeout": 0,
         "log_level": "debug",
     }
 

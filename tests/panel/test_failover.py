@@ -103,6 +103,20 @@ def test_failover_of_vm_is_changed_on_its_page(open_page: Any, daemon: Any) -> N
     assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N3}/ha/priority", {"priority": 10})
 
 
+def test_failback_is_set_and_started_on_the_page_of_a_vm(open_page: Any, daemon: Any) -> None:
+    page = open_page(f"#/machines/{ON_N3}")
+    row = protection_row(daemon.fake.rows["vms"][ON_N3], "n1", "protected")
+    confirm(page, "Turn failback on")
+    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N3}/ha/priority", {"failback": True})
+    expect(page.get_by_role("button", name="Fail back…")).to_have_count(0)
+    daemon.put("protections", "former_node", row | {"former_node": "n1", "failback": True})
+    expect(page.locator(".failover .facts")).to_contain_text("Former noden1FailbackAutomatic")
+    confirm(page, "Fail back")
+    assert last_command(daemon) == ("POST", "/v1/nodes/n1/failback", {})
+    confirm(page, "Turn failback off")
+    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N3}/ha/priority", {"failback": False})
+
+
 def test_decisions_are_turkish_sentences_and_timeline_follows_failover(open_page: Any, daemon: Any) -> None:
     vm, reason = {"id": ON_N1, "name": MARKUP}, message("ha.failover", node="n3", standby="n1")
     daemon.put("decisions", "ha_decision", decision_row(1, vm, "none", message("ha.connected", node="n3")))

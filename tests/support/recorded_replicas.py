@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from girginosvm.features.failback.commands import FailBack, FailBackAutomatically
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen
@@ -17,8 +18,11 @@ from girginosvm.features.ha.policy_commands import (
     ResumeFailover,
 )
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.host_shutdown.commands import BeginHostShutdown, EndHostShutdown, MoveBeforeShutdown
 from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
+from girginosvm.features.lost_devices.commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.migration.evacuation import BringVmBack
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.replica.failover_policy import Policy
@@ -137,6 +141,7 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
     ] * 2
     log.run(EndHold(vm=vm), actor=ADA)
     _hand_over(log, vm)
+    _move_without_failover(log, vm)
     log.run(DisarmHa(), actor=ADA)
 
 
@@ -177,6 +182,44 @@ def _hand_over(log: LogRecorder, vm: str) -> None:
             log.run(MigrateVm(vm=vm), actor=ADA)
         log.run(CompleteMigration(vm=vm, node=node, generation=_generation(log, vm)), node=node)
         _confirm(log, vm, standby, leftover=node)
+
+
+def _move_without_failover(log: LogRecorder, vm: str) -> None:
+    """The VM leaves NODE for its reboot, and twice for a lost disk. It returns each time, in another way."""
+
+    def arrive(source: str, target: str) -> None:
+        generation = _generation(log, vm)
+        log.run(ReportTargetReady(vm=vm, node=target, generation=generation, port=49152), node=target)
+        log.run(CompleteMigration(vm=vm, node=source, generation=generation), node=source)
+        _confirm(log, vm, target, leftover=source)
+        _report_copies(log, vm, peer_disk="up-to-date")
+
+    def lose_disk() -> None:
+        log.run(EndHold(vm=vm), actor=ADA)
+        state = {"is_primary": True, "connection": "connected", "peer_disk": "up-to-date", "problem": "an error"}
+        log.run(ReportReplica(vm=vm, node=NODE, disk="missing", problem_code="replica-detached", **state))
+        assert log.run(MoveAfterLostDevice(vm=vm, node=NODE, generation=_generation(log, vm)))["accepted"]
+        arrive(NODE, OTHER)
+
+    log.run(BeginHostShutdown(node=NODE))
+    assert log.run(MoveBeforeShutdown(vm=vm, node=NODE))["accepted"]
+    arrive(NODE, OTHER)
+    log.run(EndHostShutdown(node=NODE))
+    log.run(BringVmBack(vm=vm, node=NODE))
+    arrive(OTHER, NODE)
+    for bridges in (("br-lan",), ()):
+        log.run(ReportLostUplinks(node=NODE, bridges=bridges))
+    lose_disk()
+    assert log.run(FailBack(node=NODE), actor=ADA)["vms"]
+    log.run(BringVmBack(vm=vm, node=NODE))
+    arrive(OTHER, NODE)
+    log.run(ChangeHaSettings(vm=vm, failback=True), actor=ADA)
+    lose_disk()
+    (row,) = log.engine.rows("SELECT epoch FROM replica_set")
+    log.run(ReportProtected(vm=vm, node=OTHER, epoch=row["epoch"]), node=OTHER)
+    assert log.run(FailBackAutomatically(vm=vm, node=NODE, epoch=row["epoch"] + 1))["accepted"]
+    arrive(OTHER, NODE)
+    log.run(ChangeHaSettings(vm=vm, failback=False), actor=ADA)
 
 
 def _report_copies(log: LogRecorder, vm: str, **fields: Any) -> None:

@@ -5,6 +5,7 @@ They are below /run, so they need neither a running agent nor a quorum nor free 
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,36 @@ class HostShutdown:
     def __init__(self, runtime_dir: Path) -> None:
         self._directory = runtime_dir / "shutdown"
         self._begun = self._directory / "begun"  # the start of girginosvm-guests.service deletes it
+        self._wants_moves = self._directory / "move"  # and this one
+        self._moves_left = self._directory / "moves-left"
+
+    def ask_for_moves(self) -> None:
+        """Let the agent move the VMs with high availability away, because the host goes off."""
+        self._directory.mkdir(parents=True, exist_ok=True)
+        self._wants_moves.touch()
+
+    def end_moves(self) -> None:
+        """Keep the agent from beginning more moves."""
+        with contextlib.suppress(OSError):
+            self._wants_moves.unlink()
+
+    def wants_moves(self) -> bool:
+        """Return whether the host waits for the agent to move VMs away."""
+        return self._wants_moves.exists()
+
+    def report_moves(self, left: int, *, as_of_ms: int) -> None:
+        """Record how many moves the host has to wait for, by what the agent has seen since this monotonic time."""
+        new = self._moves_left.with_suffix(".new")
+        new.write_text(f"{left} {as_of_ms}", encoding="ascii")
+        new.replace(self._moves_left)
+
+    def reported_moves(self) -> tuple[int, int]:
+        """Return the values of the last ``report_moves``. The time is 0 if there was none."""
+        try:
+            left, as_of_ms = map(int, self._moves_left.read_text(encoding="ascii").split())
+        except (OSError, ValueError):
+            return 0, 0
+        return left, as_of_ms
 
     def begin(self) -> None:
         """Keep the agent from starting guests."""

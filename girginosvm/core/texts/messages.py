@@ -52,6 +52,8 @@ MESSAGES: Final = {
     "processor.vendors": "the processors are of several vendors ({vendors}); no running VM can move between those",
     "ha.failover": "{node} has failed; the VM starts on {standby}, which has every write",
     "ha.start-failed": "the VM does not start on {node} ({why}), so it moves to {standby}; move {count} of {limit}",
+    "ha.disk-lost": "the copy of its disks on {node} has failed, so the VM migrates to {standby}",
+    "ha.uplink-lost": "the network card below bridge {bridge} on {node} has no link, so the VM migrates to {standby}",
     "ha.online": "{node} is online, so the VM stays there",
     "ha.connected": "{node} is unreachable, but its disks are still connected: the VM keeps running there",
     "ha.waiting": "{node} is unreachable; waiting until the VM there has surely lost its network",

@@ -19,7 +19,7 @@ from girginosvm.raft.status import Status
 
 _DAY_MS: Final = 86_400_000
 # Given on the command line, not a setting of the file, or read again each time it is needed.
-_NEED_NO_RESTART: Final = frozenset({"root", "port", "fake_host", "shutdown_timeout"})
+_NEED_NO_RESTART: Final = frozenset({"root", "port", "fake_host", "shutdown_timeout", "shutdown_migration_timeout"})
 
 
 def count_unapplied_entries(status: Status | None) -> int:

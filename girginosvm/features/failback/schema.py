@@ -1,7 +1,8 @@
 """Tables of failback.
 
 ``failback_vm`` has the VMs that return by themselves. ``former_node`` has the node that a failure has taken a VM away
-from, as long as the VM is elsewhere and that node has a copy of its disks.
+from, as long as that node has a copy of its disks. The row is deleted when the VM is back there, unless it only stays
+for the reboot or maintenance of its present node.
 """
 
 from typing import Final
@@ -21,7 +22,8 @@ CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM former_node WHERE vm = old.vm AND node = old.node;
 END;
 CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
-  DELETE FROM former_node WHERE vm = new.id AND node = new.node;
+  DELETE FROM former_node WHERE vm = new.id AND node = new.node
+    AND NOT EXISTS (SELECT 1 FROM vm_home WHERE vm = new.id AND node <> new.node);
 END;
 """,
         level=3,

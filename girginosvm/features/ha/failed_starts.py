@@ -7,6 +7,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text, message
+from girginosvm.features.failback import service as failback
 from girginosvm.features.ha import legacy
 from girginosvm.features.ha.decision import Decision
 from girginosvm.features.ha.facts import load_facts, load_vm
@@ -86,6 +87,7 @@ class MoveAfterFailedStart(Command, frozen=True, kw_only=True):
         record_decision(tx, row, facts, Decision("failover", reason), contact_at_ms=tx.log_time_ms - RETRY_FOR_MS)
         tx.event("vm.start-failed", "vm", self.vm, event_text("vm.start-failed", name=row.name, why=[reason]))
         start_migration(tx, self.vm, uses_reserve=True)
+        failback.remember_node(tx, self.vm)
         change_vm(tx, self.vm, start_moves=start.moves + 1)
         count_failover(tx, row, load_policy(tx))
         return {"accepted": True}

@@ -14,6 +14,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.failback import service as failback
 from girginosvm.features.guest_probe import service as guest_probes
 from girginosvm.features.ha import responses
 from girginosvm.features.ha.decision import FailoverFacts, decide, obstacles
@@ -136,6 +137,8 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
                 detail="; ".join(reason.text for reason in (*reasons, *warnings)),
                 messages=reasons,
                 warnings=warnings,
+                former_node=failback.former_node(reader, row.id),
+                failback=failback.is_automatic(reader, row.id),
                 starts_after_ms=times.start_ms if times else None,
                 network_after_ms=times.network_ms if times else None,
                 priority=row.priority,

@@ -24,6 +24,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     that count towards a hold. If it would be taken over, the VM would run ``starts_after_ms`` after the failure, and
     have its network after ``network_after_ms``; its guest then has to boot.
     ``resets`` are those of a hung guest, which have a hold of their own.
+
+    ``former_node``: where the VM was before a failover. With ``failback`` it returns there by itself.
     """
 
     id: str
@@ -37,6 +39,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     failovers: int
     held_until: str
     warnings: list[Message] = []
+    former_node: str = ""
+    failback: bool = False
     starts_after_ms: int | None = None
     network_after_ms: int | None = None
     resets: int = 0

@@ -11,11 +11,12 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.handover import can_hand_over
-from girginosvm.features.migration.start import has_target, start_migration
+from girginosvm.features.migration.start import address_conflict, has_target, standby_of, start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.records import cordons_of
+from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm.records import Vm
-from girginosvm.features.vm.service import OperationStarted
+from girginosvm.features.vm.service import OperationStarted, get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -41,6 +42,27 @@ _OFF_AND_REPLICATED: Final = "f.state IN ('stopped', 'crashed') AND vm.id IN (SE
 def is_evacuated(db: Reader | Tx, node: str) -> bool:
     """Return whether a node is being evacuated, so that its running VMs have to move away."""
     return any(cordon.moves_vms for cordon in cordons_of(db, node))
+
+
+def return_later(tx: Tx, vm: str, node: str, *, target: str = "") -> None:
+    """Let a VM move to ``node`` when that has no cordon and can take it.
+
+    ``target`` is the node that the VM moves to now. If it was to return there anyway, it stays there.
+    """
+    if not tx.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (vm, target)):
+        tx.execute("INSERT OR REPLACE INTO vm_home VALUES (?, ?)", (vm, node))
+
+
+def cancel_arrivals(tx: Tx, node: str) -> None:
+    """Cancel the migrations from other nodes to this one."""
+    tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE target = ? AND source <> target", (node,))
+
+
+def can_move_to_standby(reader: Reader, vm: str, *, uses_reserve: bool = False) -> bool:
+    """Return whether the standby node of a replicated VM could take it now."""
+    row = get_vm(reader, vm)
+    is_address_taken = address_conflict(reader, vm, standby_of(reader, row))
+    return not is_address_taken and has_target(reader, row, uses_reserve=uses_reserve)
 
 
 @action(
@@ -104,6 +126,8 @@ def next_moves(
     rows = [row for row in vms_to_move(reader, node) if row.id not in requested and row.id not in refused]
     if is_evacuated(reader, node):
         return tuple(MoveVmAway(vm=row.id, node=node) for row in _first_to_move(reader, rows, free))
+    # After a boot it is usual that a copy has to catch up first, so that is no error to report.
+    rows = [row for row in rows if not replicas.uses_replicas(reader, row.id) or has_target(reader, row, target=node)]
     return tuple(BringVmBack(vm=row.id, node=node) for row in _first_to_move(reader, rows, free, target=node))
 
 

@@ -304,7 +304,7 @@ def _other_replica(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
             phrase("cannot migrate VM {name} there: its disks are replicated on {names}", name=row.name, names=names),
             hint=phrase("end the replication first: girginosvm ha unprepare {name}", name=row.name),
         )
-    if not can_hand_over(db, row):  # a guest needs both copies to move
+    if not (can_hand_over(db, row) or _is_without_disk(db, row)):  # a guest does not move during a resync
         replicas.require_current_own_copy(db, row)
     if (
         found
@@ -322,6 +322,12 @@ def _other_replica(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
             "replica-outdated", detail, hint=phrase("girginosvm drbd status shows the progress"), retry_after_s=10
         )
     return others[0]
+
+
+def _is_without_disk(db: Reader | Tx, row: Vm) -> bool:
+    """Return whether DRBD has detached the copy on a VM's node, and sends all requests to the other one."""
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND disk = 'missing' AND connection = 'connected'"
+    return replicas.is_detached(db, row.id, row.node) and db.one(sql, (row.id, row.node)) is not None
 
 
 def _require_last_writes(db: Reader | Tx, row: Vm, standby: ObservedCopy) -> None:

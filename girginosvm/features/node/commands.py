@@ -119,8 +119,8 @@ Node = Annotated[NameOrId, field("Node.", resource="node")]
 
 
 class CordonState(msgspec.Struct, frozen=True):
-    """The node, and the reasons why it still gets no new VMs: ``person`` (cordoned by a user), ``maintenance`` or
-    ``drain``."""
+    """The node, and the reasons why it still gets no new VMs: ``person`` (cordoned by a user), ``maintenance``,
+    ``drain``, or ``shutdown`` (of its host)."""
 
     node: str
     closed_by: list[str]

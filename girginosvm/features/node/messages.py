@@ -30,6 +30,7 @@ MESSAGES: Final = {
     "maintenance-why": "is in maintenance: {why}",
     "drained": "is drained",
     "drained-why": "is drained: {why}",
+    "shutting-down": "is shutting down",
     "witness": "is a witness and runs no VMs",
     "joining": "is still joining",
     "gone": "is no longer a member of the cluster",

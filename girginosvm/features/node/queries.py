@@ -27,7 +27,7 @@ SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_
   ifnull((SELECT address FROM replication_address WHERE node = node.id), '') AS replication_address,
   ifnull(node_domain.domain, '') AS domain, ifnull(said.release, '') AS release, ifnull(said.level, 0) AS level, CASE
     WHEN {UNRESPONSIVE_SQL} OR node.id IN (SELECT value FROM json_each(?)) THEN 'silent'
-    ELSE ifnull((SELECT CASE holder WHEN 'person' THEN 'cordoned' WHEN 'drain' THEN 'draining' ELSE holder END
+    ELSE ifnull((SELECT CASE holder WHEN 'person' THEN 'cordoned' WHEN 'maintenance' THEN holder ELSE 'draining' END
       FROM node_cordon WHERE node_cordon.node = node.id ORDER BY holder LIMIT 1), 'ready') END AS state
 FROM node LEFT JOIN node_load load ON load.node = node.id LEFT JOIN node_domain ON node_domain.node = node.id
 LEFT JOIN node_release said ON said.node = node.id"""

@@ -31,7 +31,7 @@ class Cordon(Record, frozen=True, kw_only=True, rename={"reason": "why"}):
     """One reason why a node gets no new VMs."""
 
     node: str
-    holder: str  # person, maintenance or drain
+    holder: str  # person, maintenance, drain or shutdown
     reason: str
     actor: str
     at_ms: int

@@ -75,4 +75,20 @@ CREATE TABLE node_capability (
 """,
         level=2,
     ),
+    # The holder ``shutdown``: the node's host is going off, or has not come back yet.
+    SchemaChange(
+        9,
+        """
+CREATE TABLE node_cordon_before AS SELECT * FROM node_cordon ORDER BY node, holder;
+DROP TABLE node_cordon;
+CREATE TABLE node_cordon (
+  node TEXT NOT NULL, holder TEXT NOT NULL CHECK (holder IN ('person', 'maintenance', 'drain', 'shutdown')),
+  why TEXT NOT NULL, actor TEXT NOT NULL, at_ms INTEGER NOT NULL, moves_vms INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (node, holder)
+) STRICT, WITHOUT ROWID;
+INSERT INTO node_cordon SELECT * FROM node_cordon_before ORDER BY node, holder;
+DROP TABLE node_cordon_before;
+""",
+        level=3,
+    ),
 )

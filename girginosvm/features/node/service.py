@@ -232,9 +232,10 @@ def mark_unreachable(tx: Tx, node: str) -> None:
 
 
 def move_settings_to(tx: Tx, old_node: str, new_node: str) -> None:
-    """Move the settings of a host that returns with a new id: its failure domain, and its cordons except a drain's."""
+    """Move the settings of a host that returns with a new id: its failure domain, cordon and maintenance."""
     tx.execute("UPDATE node_domain SET node = ? WHERE node = ?", (new_node, old_node))
-    tx.execute("UPDATE node_cordon SET node = ? WHERE node = ? AND holder <> 'drain'", (new_node, old_node))
+    sql = "UPDATE node_cordon SET node = ? WHERE node = ? AND holder IN ('person', 'maintenance')"
+    tx.execute(sql, (new_node, old_node))
 
 
 def has_own_data(db: Reader | Tx, node: str) -> bool:
@@ -349,6 +350,8 @@ def _candidates(
 
 
 def _cordon_reason(row: Cordon) -> PlacementMessage:
+    if row.holder == "shutdown":
+        return PlacementMessage("shutting-down")
     code = {"maintenance": "maintenance", "drain": "drained"}.get(row.holder, "cordoned")
     return PlacementMessage(f"{code}-why", {"why": row.reason}) if row.reason else PlacementMessage(code)
 

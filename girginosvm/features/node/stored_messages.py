@@ -23,6 +23,7 @@ STORED_MESSAGES: Final = {
     "maintenance-why": "is in maintenance: {why}",
     "drained": "is being drained",
     "drained-why": "is being drained: {why}",
+    "shutting-down": "is shutting down",
     "witness": "is a witness and runs no machines",
     "joining": "is still joining",
     "gone": "is no member any more",

@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node import service as nodes
@@ -19,8 +20,9 @@ _MOVE_TIMEOUT_MIN: Final = 2
 
 
 async def wait_until_ready(context: NodeContext, vm: str) -> None:
-    """Wait until this node may write, and the other copy is connected and up to date.
+    """Wait until this node may write, and both copies are connected and up to date.
 
+    The target of a migration needs only its own copy if the source has lost its disk.
     Raises HostError with the problem that a node reports, or ``migration-cancelled``.
     """
 
@@ -28,9 +30,9 @@ async def wait_until_ready(context: NodeContext, vm: str) -> None:
         if not reader.one("SELECT 1 FROM vm_migration WHERE vm = ? AND cancelled = 0", (vm,)):
             return HostError("migration-cancelled", phrase("the migration was cancelled"))
         row = reader.one(
-            "SELECT node, problem_code, problem FROM replica_found WHERE vm = ? AND problem_code <> '' "
-            "ORDER BY node LIMIT 1",
-            (vm,),
+            "SELECT node, problem_code, problem FROM replica_found JOIN replica USING (vm, node) "
+            "WHERE vm = ? AND problem_code <> '' AND NOT (? AND node <> ? AND detached) ORDER BY node LIMIT 1",
+            (vm, is_moving, context.node),
         )
         if row is not None:
             return HostError(
@@ -49,7 +51,7 @@ async def wait_until_ready(context: NodeContext, vm: str) -> None:
     is_moving = await context.read(lambda reader: replicas.uses_replicas(reader, vm))
     timeout_min = _MOVE_TIMEOUT_MIN if is_moving else _CREATE_TIMEOUT_MIN
     deadline_ms = context.clock.monotonic_ms() + timeout_min * 60_000
-    while not await is_in_sync(context, vm):
+    while not _is_ready(await _observe(context, vm), is_moving=is_moving):
         if reason := await context.read(problem):
             raise reason
         if context.clock.monotonic_ms() > deadline_ms:
@@ -61,16 +63,28 @@ async def wait_until_ready(context: NodeContext, vm: str) -> None:
 
 
 async def is_in_sync(context: NodeContext, vm: str) -> bool:
-    """Whether this node may write, and the other copy is connected and up to date."""
-    observed = next((replica for replica in await context.host.replicas.observe() if replica.vm == vm), None)
-    return observed is not None and observed.primary and observed.is_in_sync
+    """Whether this node may write, and the other copy is connected and gets every write. This one may be detached."""
+    observed = await _observe(context, vm)
+    if observed is None or not observed.primary:
+        return False
+    return observed.is_in_sync or (observed.disk, observed.peer_disk) == ("missing", "up-to-date")
+
+
+def _is_ready(observed: ObservedReplica | None, *, is_moving: bool) -> bool:
+    if observed is None or not observed.primary:
+        return False
+    return observed.is_in_sync or (is_moving and observed.is_compared and observed.peer_disk == "missing")
+
+
+async def _observe(context: NodeContext, vm: str) -> ObservedReplica | None:
+    return next((replica for replica in await context.host.replicas.observe() if replica.vm == vm), None)
 
 
 async def why_not_released(context: NodeContext, vm: str) -> HostError | None:
     """Return why a VM that is being handed over cannot leave yet, or None when no program here can write to its disks
     and the other copy has every write."""
     try:
-        observed = next((replica for replica in await context.host.replicas.observe() if replica.vm == vm), None)
+        observed = await _observe(context, vm)
     except HostError as error:
         return error
     if observed is not None and observed.primary:

@@ -148,6 +148,11 @@ class FakeBridges:
         await self._state.apply_faults("bridges.uses")
         return self._uses()
 
+    async def has_lost_uplink(self, name: str) -> bool:
+        """The section ``lost_uplinks``, which tests can write, has the names of such bridges as its keys."""
+        await self._state.apply_faults("bridges.has_lost_uplink")
+        return name in self._state.section("lost_uplinks") and name in self._state.section("bridges")
+
     async def ensure(self, spec: BridgeSpec) -> None:
         await self._state.apply_faults("bridges.ensure")
         addresses = (f"{spec.gateway}/{spec.cidr.partition('/')[2]}",) if spec.nat else ()

@@ -64,6 +64,16 @@ class NetlinkBridges:
         """Return the addresses, routes and devices of the host."""
         return await asyncio.to_thread(_netlink, _uses)
 
+    async def has_lost_uplink(self, name: str) -> bool:
+        """Return whether no card of the bridge has a carrier. Bonds and VLANs show that of the cards below them.
+
+        Uses ip(8), which lists the ports of one bridge at a fraction of the time that pyroute2 needs to decode them.
+        """
+        listing = await run("ip", "-j", "-d", "link", "show", "master", name, max_bytes=_LISTING_BYTES)
+        ports = json.loads(listing.out or "[]")  # there is no output if the bridge is missing
+        cards = [port for port in ports if port.get("linkinfo", {}).get("info_kind") != "tun" and "flags" in port]
+        return bool(cards) and not any("LOWER_UP" in card["flags"] for card in cards)
+
     async def ensure(self, spec: BridgeSpec) -> None:
         """Create or update the bridge, with ``nat`` also gateway, forwarding and masquerading.
 

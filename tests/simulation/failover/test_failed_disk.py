@@ -143,7 +143,9 @@ def test_commands_that_would_give_up_the_only_current_copy_are_refused(fall_behi
     async def scenario(cluster):
         vm = await cluster.create_vm()
         await fall_behind(cluster, vm)
-        commands = (UnprepareVm(vm=vm), RecoverReplicas(vm=vm, discard=SECOND), MigrateVm(vm=vm))
+        commands = (UnprepareVm(vm=vm), RecoverReplicas(vm=vm, discard=SECOND))
+        if fall_behind is become_target_of_resync:  # without any disk of its own, it can migrate
+            commands += (MigrateVm(vm=vm),)
         for command in (*commands, BeginMaintenance(node=SECOND), DrainMember(node=SECOND)):
             assert refusal(cluster, command) == "replica-needed"
         assert refusal(cluster, RemoveMember(member=SECOND)) == "node-has-machines"
@@ -299,6 +301,7 @@ def test_migration_during_which_the_own_disk_fails_never_discards_the_other_copy
         cluster.transfer_s = 5
         cluster.on_step = lambda: cluster.steps[-1].endswith(" copy") and break_disk(cluster.first)
         cluster.run(MigrateVm(vm=vm))
+        cluster.set_cuts({"migration"})
         await cluster.wait_until(cluster.is_idle)
         FAULTS["drbd-link"](cluster)
         await cluster.run_for(10)

@@ -285,6 +285,7 @@ COMMANDS = {
     "PauseFailover": (1, _of_vm(is_replicated)),
     "ResumeFailover": (1, _of_vm(is_replicated)),
     "EndHold": (1, _of_vm(is_replicated)),
+    "FailBack": (1, lambda c: {"node": c.node()}),
     "SetPriority": (1, _of_vm(is_replicated, priority=(0, 10))),
     "CancelOperation": (20, lambda c: {"operation": _running_operation(c, *_LONG_OPERATIONS).id}),
     "FailOperation": (4, lambda c: {"operation": _running_operation(c, *_SHORT_OPERATIONS).id}),

@@ -27,7 +27,7 @@ _EVENTS_OF_NODES = {
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
     "node.replication-address",
     *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained"),
-    *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.start-failed", "vm.migration-asked"),
+    *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.device-lost", "vm.start-failed", "vm.migration-asked"),
 }
 _EVENTS_OF_SCHEDULES = {
     *("schedule.failed", "schedule.missed", "vm.start-asked", "vm.stop-asked", "vm.reboot-asked"),

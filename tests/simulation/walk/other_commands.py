@@ -37,6 +37,9 @@ LEFT_OUT = {
     "it is AddNetwork for several networks": {"ImportNetworks"},
     "it changes no VM, only when a host counts as failed": {"liveness"},
     "the guests of the walk do not hang; a reset is a forced RebootVm": {"guest_probe"},
+    "no host is rebooted, loses a link or waits ten minutes here; tests/simulation/failover has these": {
+        *("host_shutdown", "ReportLostUplinks", "FailBackAutomatically"),
+    },
     "PrepareVm enters the log as this command": {"CreateReplicas"},
     "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},
     "a node sends it only with a replication network; see test_replication_network.py": {"ReportReplicationAddress"},
@@ -46,5 +49,6 @@ LEFT_OUT = {
         "ReportMigrationStep",
         "MoveAfterFailedStart",
         "ReplaceLostCopy",
+        "MoveAfterLostDevice",
     },
 }

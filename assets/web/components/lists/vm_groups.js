@@ -12,7 +12,7 @@ export function nodeTags(node) {
   const member = memberOf(node.id);
   const state = nodeState(node);
   const cordonStates = (node.cordons ?? []).map(
-    (cordon) => ({ person: "cordoned", drain: "draining" })[cordon.holder] ?? cordon.holder,
+    (cordon) => ({ person: "cordoned", drain: "draining", shutdown: "draining" })[cordon.holder] ?? cordon.holder,
   );
   return [
     member?.role === "leader" && t("member.leader"),

@@ -5,7 +5,7 @@ import { toast } from "../../components/toast.js";
 import { failoverPolicy, missingNodes, protectionOf } from "../../failover_state.js";
 import { send } from "../../http.js";
 import { duration, number, t } from "../../i18n.js";
-import { reloadSoon } from "../../store.js";
+import { reloadSoon, rowsOf } from "../../store.js";
 import { path } from "../vm/vm_actions.js";
 
 const MAX_PRIORITY = 1000;
@@ -67,4 +67,22 @@ export function setPriority(vm) {
   });
   input.focus();
   input.select();
+}
+
+/** Set whether a VM returns to its former node by itself. */
+export function switchFailback(vm, isOn) {
+  confirmChange(isOn ? "failback-on" : "failback-off", { name: vm.name }, () => ({
+    line: `girginosvm ha set ${vm.name} --${isOn ? "" : "no-"}failback`,
+    path: path(vm, "ha/priority"),
+    body: { failback: isOn },
+  }));
+}
+
+/** Migrate all VMs back that have failed over from the node with this name. */
+export function failBack(node) {
+  const names = [...rowsOf("protections").values()].filter((row) => row.former_node === node).map((row) => row.vm);
+  confirmChange("failback", { node, names: names.join(", ") }, () => ({
+    line: `girginosvm ha failback ${node}`,
+    path: `/v1/nodes/${encodeURIComponent(node)}/failback`,
+  }));
 }

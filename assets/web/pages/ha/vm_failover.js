@@ -7,7 +7,7 @@ import { isUnprotected, protectionOf, protectionState, protectionText, warningOf
 import { number, t, timeOfDay, translateMessage } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
-import { changeFailover, setPriority } from "./failover_actions.js";
+import { changeFailover, failBack, setPriority, switchFailback } from "./failover_actions.js";
 import { decisionLine } from "./failover_decisions.js";
 
 const SHOWN_DECISIONS = 2;
@@ -25,6 +25,8 @@ function actionButtons(vm, protection) {
     protection.held_until && button("unflap"),
     button(protection.state === "paused" ? "resume" : "pause"),
     button("priority", () => setPriority(vm)),
+    button(protection.failback ? "failback-off" : "failback-on", () => switchFailback(vm, !protection.failback)),
+    protection.former_node && button("failback", () => failBack(protection.former_node)),
   ].filter(Boolean);
 }
 
@@ -32,7 +34,7 @@ function actionButtons(vm, protection) {
 export function failoverSection(vm) {
   const protection = protectionOf(vm);
   if (!protection) return null;
-  const { standby, priority, failovers, held_until: heldUntil } = protection;
+  const { standby, priority, failovers, held_until: heldUntil, former_node: former } = protection;
   const [state, buttons] = [protectionState(vm), actionButtons(vm, protection)];
   const cause = warningOf(vm, "ha.degraded") ? ` ${t("protection.degraded", { node: protection.node, standby })}` : "";
   const noCopy = warningOf(vm, "ha.no-replacement");
@@ -56,6 +58,8 @@ export function failoverSection(vm) {
       fact(t("failover.replacement"), noCopy && (translateMessage(noCopy) ?? protection.detail)),
       fact(t("failover.uefi"), uefi && (translateMessage(uefi) ?? protection.detail)),
       fact(t("col.priority"), number(priority)),
+      fact(t("failover.former-node"), former && h("a", { class: "link", href: to("nodes", former) }, former)),
+      fact(t("failover.failback"), protection.failback && t("failover.failback.automatic")),
       fact(t("failover.count"), failovers > 0 && t("failover.last-hour", { n: number(failovers) })),
       fact(t("failover.held-until"), heldUntil && timeOfDay(Date.parse(heldUntil))),
     ),

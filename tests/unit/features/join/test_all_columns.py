@@ -25,7 +25,7 @@ from tests.support.node_records import create_cluster, create_vm
 TABLES_LEFT_OUT = {
     "the node reports it again": {"vm_restart", "firewall_found", "replica_found", "announcement", "vm_uefi"},
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
-    "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "ha_vm"},
+    "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "ha_vm", "failback_vm", "former_node"},
     "the count of resets begins again": {"guest_reset"},
     "the firewall comes with the rules of its groups": {"security_group_use"},
     "the VM brings only its own copy, which gets the address of its node anew": {

@@ -14,15 +14,18 @@ from girginosvm.features.center.acme_commands import ReportChallengePort, StartA
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.console.requests import RecordConsole
+from girginosvm.features.failback.commands import FailBackAutomatically
 from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHungGuest
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen
 from girginosvm.features.ha.policy_commands import ReportHaSettings
+from girginosvm.features.host_shutdown.commands import BeginHostShutdown, EndHostShutdown, MoveBeforeShutdown
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
+from girginosvm.features.lost_devices.commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
@@ -75,6 +78,12 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ResetHungGuest": lambda: ResetHungGuest(vm="v", node=NODE, probe="agent", generation=1, seen_at_ms=1),
     "ReportAdoptedVm": lambda: ReportAdoptedVm(vm="v", node=NODE, disks=()),
     "ReportAcceptance": lambda: ReportAcceptance(pool="p", node=NODE, request=1),
+    "BeginHostShutdown": lambda: BeginHostShutdown(node=NODE),
+    "MoveBeforeShutdown": lambda: MoveBeforeShutdown(vm="v", node=NODE),
+    "EndHostShutdown": lambda: EndHostShutdown(node=NODE),
+    "FailBackAutomatically": lambda: FailBackAutomatically(vm="v", node=NODE, epoch=0),
+    "ReportLostUplinks": lambda: ReportLostUplinks(node=NODE, bridges=()),
+    "MoveAfterLostDevice": lambda: MoveAfterLostDevice(vm="v", node=NODE, generation=1),
     "MoveVmAway": lambda: MoveVmAway(vm="v", node=NODE),
     "BringVmBack": lambda: BringVmBack(vm="v", node=NODE),
     "StartAcmeOrder": lambda: StartAcmeOrder(node=NODE),

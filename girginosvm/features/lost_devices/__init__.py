@@ -1,0 +1,27 @@
+"""Moves a running VM to its standby node when its host has lost the VM's disk or the link below its bridge."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import Delete, Holding
+from girginosvm.core.registry import Feature
+from girginosvm.features.lost_devices import commands, schema
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.lost_devices.reconciler import LostDeviceReconciler  # only the agent needs it
+
+    return (LostDeviceReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="lost_devices",
+    actions=(commands.ReportLostUplinks, commands.MoveAfterLostDevice),
+    schema=schema.CHANGES,
+    holdings=(Holding("lost_uplink", node=Delete()),),
+    reconcilers=_reconcilers,
+    event_messages={
+        "node.uplink-lost": "the network card below bridge {bridge} of node {name} has no link",
+        "node.uplink-back": "bridge {bridge} of node {name} no longer lacks its link",
+        "vm.device-lost": "VM {name} leaves its node: {why}",
+    },
+)

@@ -1,0 +1,11 @@
+"""Below feature level 3, no VM moves because of a lost disk or uplink."""
+
+from typing import Any
+
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+
+def nothing(db: Reader | Tx, *_: str) -> tuple[Any, ...]:
+    """Return no bridges to watch, and no VMs to move."""
+    return ()

@@ -1,0 +1,129 @@
+"""A VM migrates live to its standby node when its host has lost its disk or its uplink."""
+
+from __future__ import annotations
+
+import pytest
+
+from girginosvm.features.failback import reconciler
+from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
+from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.network.commands import AddNetwork
+from tests.simulation.failover.disk_faults import break_disk, fill_pool
+from tests.simulation.failover.faults import FAULTS, check_recovery
+from tests.simulation.failover.planned_moves import node_of, simulate
+from tests.support.member_records import FIRST, SECOND
+
+
+async def create_bridged_vm(cluster):
+    network = cluster.run(AddNetwork(name="lan", bridge="br-lan", kind="bridge", cidr="192.0.2.0/24"))["network"]
+    return await cluster.create_vm(network=network)
+
+
+def pull_cable(node):
+    node.state.section("lost_uplinks")["br-lan"] = True
+
+
+def plug_cable(node):
+    node.state.section("lost_uplinks").clear()
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [
+        (break_disk, "disk-lost"),
+        pytest.param(fill_pool, "disk-lost", marks=pytest.mark.soak),
+        (pull_cable, "uplink-lost"),
+    ],
+)
+def test_vm_migrates_live_with_all_writes(fault, reason):
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        fault(cluster.first)
+        await cluster.run_for(9)
+        assert not cluster.reasons(vm)
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 15)
+        assert (cluster.reasons(vm), len(cluster.engine.event_texts("vm.migrated"))) == ([reason], 1)
+        plug_cable(cluster.first)
+        await check_recovery(cluster, vm)
+        await cluster.run_for(20)
+        assert (node_of(cluster, vm), cluster.value("SELECT 1 FROM lost_uplink")) == (SECOND, None)
+
+    simulate(scenario)
+
+
+def test_short_losses_of_the_link_move_nothing():
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        for change in (pull_cable, plug_cable) * 3:
+            change(cluster.first)
+            await cluster.run_for(7)
+        assert (cluster.reasons(vm), len(cluster.engine.event_texts("node.uplink-lost"))) == ([], 3)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    "prepare",
+    [
+        lambda cluster, vm: pull_cable(cluster.second),
+        lambda cluster, vm: break_disk(cluster.second),
+        lambda cluster, vm: cluster.run(DisarmHa()),
+        lambda cluster, vm: cluster.run(PauseFailover(vm=vm)),
+    ],
+    ids=["standby-uplink", "standby-disk", "disarmed", "paused"],
+)
+def test_vm_stays_if_it_must_not_move_or_would_gain_nothing(prepare):
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        pull_cable(cluster.first)
+        prepare(cluster, vm)
+        await cluster.run_for(40)
+        assert (node_of(cluster, vm), cluster.reasons(vm)) == (FIRST, [])
+
+    simulate(scenario)
+
+
+def test_links_that_fail_in_turn_use_up_the_flap_budget():
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        for node in cluster.nodes * 2:
+            pull_cable(node)
+            await cluster.run_for(25)
+            plug_cable(node)
+        assert (node_of(cluster, vm), cluster.reasons(vm)) == (SECOND, ["uplink-lost"] * 3)
+        assert cluster.engine.event_texts("vm.flapping")
+
+    simulate(scenario)
+
+
+def test_vm_returns_by_itself_only_when_the_link_is_back(monkeypatch):
+    monkeypatch.setattr(reconciler, "PROTECTED_FOR_MS", 20_000)
+
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        cluster.run(ChangeHaSettings(vm=vm, failback=True))
+        pull_cable(cluster.first)
+        await cluster.run_for(70)
+        assert len(cluster.engine.event_texts("vm.migrated")) == 1
+        plug_cable(cluster.first)
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 40)
+
+    simulate(scenario)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    "fault", ["first-power", "second-power", "drbd-link", "pair-link", "first-agent-killed", "second-disk-error"]
+)
+def test_fault_during_the_migration_without_a_disk_keeps_promises(fault):
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        break_disk(cluster.first)
+        await cluster.run_for(9)
+        at = len(cluster.steps) + after_steps
+        cluster.on_step = lambda: len(cluster.steps) == at and FAULTS[fault](cluster)
+        await cluster.run_for(30)
+        await check_recovery(cluster, vm)
+
+    for after_steps in range(1, 20, 2):
+        simulate(scenario, seed=after_steps)

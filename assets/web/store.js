@@ -72,6 +72,7 @@ const LISTS_BY_TABLE = {
   pool_found: ["pools"],
   disk_kept: ["disks", "pools"],
   replica: ["replicas", "pools", "protections", "numa"],
+  disk_change: ["pools"],
   replica_set: ["replicas", "protections"],
   replica_found: ["replicas", "protections"],
   ha_policy: ["failover", "protections"],

@@ -50,6 +50,7 @@ FEATURES: Final = (
     "guest_probe",
     "reprotection",
     "replication_network",
+    "disk_change",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

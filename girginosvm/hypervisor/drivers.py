@@ -238,10 +238,24 @@ class Replicas(Protocol):
         ...
 
     async def ensure(self, spec: ReplicaSpec) -> None:
-        """Bring the resource up, or change it to ``spec``, also to a larger size. Creates DRBD's metadata in a backing
-        volume that has none, and extends a raw file to ``backing_bytes``. Attaches a disk again after an error. Never
-        makes this host primary, and does not reconnect copies that have given up.
-        Raises HostError ``volume-lost`` when a backing volume is missing."""
+        """Bring the resource up, or change it to ``spec``, also to more or fewer disks. Creates DRBD's metadata in a
+        backing volume that has none. Attaches a disk again after an error. Never makes this host primary, and does not
+        reconnect copies that have given up. A larger size needs ``grow``. Raises HostError ``volume-lost`` when a
+        backing volume is missing, and ``replica-in-use`` while a program has a disk open that ``spec`` lacks."""
+        ...
+
+    async def make_room(self, vm: str, number: int, size_bytes: int) -> None:
+        """Extend the raw file of a disk, so that the primary can enlarge the disk. Its size stays."""
+        ...
+
+    async def grow(self, vm: str, number: int, size_bytes: int) -> bool:
+        """Enlarge a disk on all hosts without a resync, and return whether it has the size. That needs this host to be
+        the primary, and the other one to be connected and to have room. Never shrinks a disk."""
+        ...
+
+    async def activate_disk(self, vm: str, number: int) -> bool:
+        """Declare the copies of a new spare disk equal, and let the primary write to it. Returns false until both hosts
+        have attached it and are connected."""
         ...
 
     async def skip_first_sync(self, vm: str) -> None:

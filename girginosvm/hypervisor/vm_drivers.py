@@ -31,7 +31,7 @@ class Devices(Protocol):
         ...
 
     async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
-        """Enlarge a file, also while the VM runs. Never shrinks it."""
+        """Enlarge a file, also while the VM runs, or tell the guest that a block device has grown. Never shrinks it."""
         ...
 
     async def read_definition(self, vm: str) -> Definition:

@@ -108,6 +108,7 @@ def test_failed_checks_have_advice() -> None:
 
 
 MESSAGE_SOURCES = (
+    "features/disk_change/handlers.py",
     "features/liveness/service.py",
     "features/ha/decision.py",
     "features/ha/queries.py",

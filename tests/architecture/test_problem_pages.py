@@ -21,6 +21,7 @@ PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # Expressions that compute a problem code, by file, with the codes that they can have. Others fail the test.
 COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("cli/catalogue.py", "problem.code"): [],
+    ("features/disk_change/handlers.py", "row['problem_code']"): [],
     ("daemon/api/executor.py", "f'{resource}-missing'"): [f"{resource}-missing" for resource in REGISTRY.resolvers],
     ("hypervisor/libvirt/connection.py", "code"): ["domain-missing", "libvirt-unreachable", "libvirt-refused"],
     ("daemon/raft_process/recovery.py", "verdict.code"): [

@@ -196,20 +196,14 @@ async def test_forced_disconnect_stops_the_writer_and_leaves_its_last_write(host
 
 async def test_disk_grows_while_primary(hosts: ReplicaHosts) -> None:
     async with equal_copies(hosts, "before") as specs:
-        size_bytes = DISK_BYTES + 4 * MIB
-        grown = [
-            msgspec.structs.replace(spec, disks=(msgspec.structs.replace(spec.disks[0], size_bytes=size_bytes),))
-            for spec in specs
-        ]
-        replica = None
+        vm, size_bytes = specs[0].vm, DISK_BYTES + 4 * MIB
+        await hosts.second.replicas.make_room(vm, 0, size_bytes)
         async with asyncio.timeout(90):
-            while replica is None or replica.size_bytes < size_bytes:  # as a reconciler does
-                await hosts.second.replicas.ensure(grown[1])
-                await hosts.first.replicas.ensure(grown[0])
-                replica = await hosts.first.wait_for(specs[0].vm, are_equal, "equal copies")
-        assert replica.size_bytes == size_bytes
-        assert await hosts.first.read(grown[0]) == "before"
-    hosts.spare = (grown[0], grown[1])
+            while not await hosts.first.replicas.grow(vm, 0, size_bytes):  # noqa: ASYNC110 - as a reconciler does
+                await asyncio.sleep(0.1)
+        replica = await hosts.second.wait_for(vm, are_equal, "equal copies")
+        assert replica.disks[0].size_bytes == size_bytes
+        assert await hosts.first.read(specs[0]) == "before"
 
 
 async def test_split_brain_stays_until_one_side_is_discarded(hosts: ReplicaHosts) -> None:

@@ -48,6 +48,19 @@ CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER disk_change_booked AFTER INSERT ON disk_change BEGIN
+  INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER disk_change_released AFTER DELETE ON disk_change BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TABLE disk_change (
+  vm TEXT NOT NULL, node TEXT NOT NULL, minor INTEGER NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
+  step TEXT NOT NULL, volume INTEGER NOT NULL, pool TEXT NOT NULL, backing TEXT NOT NULL, size_bytes INTEGER NOT NULL,
+  booked_bytes INTEGER NOT NULL, image TEXT NOT NULL, keeps INTEGER NOT NULL, problem_code TEXT NOT NULL,
+  problem TEXT NOT NULL, PRIMARY KEY (vm, node, minor)
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER disk_kept_booked AFTER INSERT ON disk_kept BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.size_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -384,9 +397,21 @@ CREATE INDEX replica_node ON replica (node, vm);
 CREATE TABLE replica_address (
   vm TEXT NOT NULL, node TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER replica_disk_added AFTER INSERT ON replica_disk BEGIN
+  INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM replica WHERE vm = new.vm AND booked = 1
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER replica_disk_deleted AFTER DELETE ON replica_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes
+    WHERE pool = old.pool AND node IN (SELECT node FROM replica WHERE vm = old.vm AND booked = 1);
+END;
+CREATE TRIGGER replica_disk_resized AFTER UPDATE OF size_bytes ON replica_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes + new.size_bytes - old.size_bytes
+    WHERE pool = new.pool AND node IN (SELECT node FROM replica WHERE vm = new.vm AND booked = 1);
+END;
 CREATE TABLE replica_disk (
   vm TEXT NOT NULL, n INTEGER NOT NULL, minor INTEGER NOT NULL UNIQUE, pool TEXT NOT NULL, backing TEXT NOT NULL,
-  size_bytes INTEGER NOT NULL, PRIMARY KEY (vm, n)
+  size_bytes INTEGER NOT NULL, volume INTEGER, PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE replica_diverged (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
 CREATE TRIGGER ha_promoted AFTER INSERT ON replica_found WHEN new.is_primary = 1 BEGIN

@@ -83,6 +83,14 @@ def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: A
     assert last_command(daemon)[:2] == ("DELETE", f"/v1/vms/{ON_N1}/replicas")
 
 
+def test_disks_of_a_replicated_vm_can_be_changed(open_page: Any, daemon: Any) -> None:
+    replicate(daemon, ON_N1, "n2")
+    page = open_page(f"#/machines/{ON_N1}/disks")
+    expect(page.locator(".replicas")).to_be_visible()
+    expect(page.get_by_role("button", name=re.compile("^Enlarge"))).to_be_enabled()
+    expect(page.get_by_role("button", name=re.compile("^Add disk"))).to_be_enabled()
+
+
 def test_vms_being_replicated_are_not_called_in_sync(open_page: Any, daemon: Any) -> None:
     """The new copies are equal, but the VM does not use them yet."""
     operation = next(iter(daemon.fake.rows["operations"].values()))

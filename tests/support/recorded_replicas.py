@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from girginosvm.core.action import Command
+from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.failback.commands import FailBack, FailBackAutomatically
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
@@ -18,6 +20,7 @@ from girginosvm.features.ha.policy_commands import (
     ResumeFailover,
 )
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
 from girginosvm.features.host_shutdown.commands import BeginHostShutdown, EndHostShutdown, MoveBeforeShutdown
 from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
 from girginosvm.features.lost_devices.commands import MoveAfterLostDevice, ReportLostUplinks
@@ -33,6 +36,7 @@ from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import ADA, LogRecorder
 
@@ -71,6 +75,7 @@ def record_replicas(log: LogRecorder, vm: str, fast: str) -> None:
     _report_variables(log, vm)
     _lose_own_copy(log, vm)
     _change_network(log, vm)
+    _change_disks(log, vm)
     log.run(UnprepareVm(vm=vm))
     log.run(CompleteMigration(vm=vm, node=NODE, generation=_generation(log, vm)))
     _confirm(log, vm, NODE)
@@ -143,6 +148,39 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
     _hand_over(log, vm)
     _move_without_failover(log, vm)
     log.run(DisarmHa(), actor=ADA)
+
+
+def _change_disks(log: LogRecorder, vm: str) -> None:
+    """The VM gets a disk, which grows and is removed again. Its enlargement fails at first."""
+
+    def begin(command: Command, *steps: tuple[str, str], problem_code: str = "") -> None:
+        log.run(command, actor=ADA)
+        task = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)[0]["created_index"]
+        report(*steps, problem_code=problem_code)
+        if not problem_code:
+            log.run(CommitDiskChange(vm=vm, node=NODE, change=task, is_current=True))
+        log.run(ReportTask(vm=vm, node=NODE, task=task, result={}, problem_code=problem_code))
+        log.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=_generation(log, vm)))
+
+    def report(*steps: tuple[str, str], problem_code: str = "") -> None:
+        for node, step in steps:
+            change = log.engine.rows("SELECT created_index FROM disk_change")[0]["created_index"]
+            done = ReportDiskChange(vm=vm, node=node, change=change, step=step, problem_code=problem_code)
+            assert log.run(done, node=node)["accepted"]
+
+    def on_both(*steps: str) -> list[tuple[str, str]]:
+        return [(node, step) for step in steps for node in (OTHER, NODE)]
+
+    _report_copies(log, vm, connection="connecting")
+    log.expect_refusal("replica-not-ready", AddDisk(vm=vm, size_gb=1))
+    _report_copies(log, vm)
+    begin(AddDisk(vm=vm, size_gb=1), *on_both("create", "creating", "attach"))
+    number = log.engine.rows("SELECT n FROM replica_disk WHERE vm = ? AND volume IS NOT NULL", vm)[0]["n"]
+    for problem_code in ("volume-failed", ""):
+        begin(GrowDisk(vm=vm, number=number, size_gb=2), (OTHER, "extend"), problem_code=problem_code)
+    begin(DetachDisk(vm=vm, number=number, purge=True))
+    log.expect_refusal("replica-leftover", AddDisk(vm=vm, size_gb=1))
+    report(*on_both("release", "released", "drop", "delete"))
 
 
 def _lose_own_copy(log: LogRecorder, vm: str) -> None:

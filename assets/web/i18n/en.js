@@ -1790,7 +1790,6 @@ export default {
   "blocked.snapshots.show": "Show snapshots",
   "blocked.lvm": "A disk on LVM cannot be enlarged.",
   "blocked.rebuild.snapshots": "{name} cannot be rebuilt while it has snapshots. Delete them on its Snapshots tab first.",
-  "blocked.rebuild.replicas": "{name} cannot be rebuilt while its disks are replicated. End the replication on its Disks tab first.",
   "snapshot.reserved": "{size} reserved",
   "snapshot.scheduled": "Scheduled",
   "consistency.stopped": "VM was off",

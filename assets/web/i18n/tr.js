@@ -1790,7 +1790,6 @@ export default {
   "blocked.snapshots.show": "Anlık görüntüleri göster",
   "blocked.lvm": "LVM üzerindeki disk büyütülemez.",
   "blocked.rebuild.snapshots": "{name}, anlık görüntüleri varken yeniden kurulamaz. Önce Anlık görüntüler sekmesinden onları silin.",
-  "blocked.rebuild.replicas": "{name}, diskleri çoğaltılırken yeniden kurulamaz. Önce Diskler sekmesinden çoğaltmayı sonlandırın.",
   "snapshot.reserved": "{size} ayrıldı",
   "snapshot.scheduled": "Zamanlanmış",
   "consistency.stopped": "kapalıyken alındı",

@@ -14,12 +14,25 @@ class ReplicaNode(msgspec.Struct, frozen=True):
 
 
 class ReplicaDisk(msgspec.Struct, frozen=True):
-    """A replicated disk. QEMU uses ``/dev/drbd<minor>``; the data is in ``backing``, a raw file or a block device."""
+    """A replicated disk. QEMU uses ``/dev/drbd<minor>``; the data is in ``backing``, a raw file or a block device.
+
+    ``is_spare``: no guest uses it yet, or any more. Its state is no part of that of the copy.
+    """
 
     number: int
     minor: int
     backing: str
     size_bytes: int
+    is_spare: bool = False
+
+
+class ObservedDisk(msgspec.Struct, frozen=True, kw_only=True):
+    """A disk that this host has given to DRBD, or has begun to. ``size_bytes`` is what a guest would see."""
+
+    number: int
+    size_bytes: int
+    is_attached: bool
+    is_spare: bool
 
 
 class ReplicaSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,9 +69,8 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
     """The disks of a VM that this host replicates.
 
     ``disk`` is the state of the worst one: up-to-date, consistent, outdated, inconsistent, or missing. ``primary``:
-    this host may write. ``size_bytes`` of all disks together: a larger size is reached when every host has been asked
-    for it, while all copies are connected and one host may write. ``fencing``: writes are suspended when the connection
-    is lost; also true while that is being switched. ``suspended``: this has happened.
+    this host may write. ``fencing``: writes are suspended when the connection is lost; also true while that is being
+    switched. ``suspended``: this has happened.
 
     ``has_failed``: DRBD has detached a disk after an error. A disk is also missing until ``ensure`` has succeeded.
     ``was_connected``: since this copy was last attached, as at a boot, ``is_compared`` has been seen.
@@ -67,12 +79,16 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
     vm: str
     primary: bool
     disk: str
-    size_bytes: int = 0
+    disks: tuple[ObservedDisk, ...] = ()
     peers: tuple[ObservedPeer, ...] = ()
     fencing: bool = False
     suspended: bool = False
     has_failed: bool = False
     was_connected: bool = False
+
+    def find_disk(self, number: int) -> ObservedDisk | None:
+        """Return the disk with this number, or None if the resource does not have it on this host."""
+        return next((disk for disk in self.disks if disk.number == number), None)
 
     @property
     def is_connected(self) -> bool:

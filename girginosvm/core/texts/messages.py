@@ -35,6 +35,7 @@ MESSAGES: Final = {
     "step.task": "waiting until {kind} has ended",
     "step.image-awaited": "waiting until {node} has the image",
     "step.creating-disk": "creating the disk",
+    "step.disk-on-both-nodes": "preparing the disk on both nodes",
     "step.saving-memory": "saving the memory",
     "step.cancelling": "cancelling",
     "step.target-prepares": "node {node} is preparing disks and network",

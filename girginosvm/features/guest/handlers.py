@@ -11,10 +11,11 @@ from girginosvm.core.access import Actor
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import message
 from girginosvm.features.context import NodeContext
+from girginosvm.features.disk_change import handlers as changes
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
 from girginosvm.features.guest.network_reset import ResetNetworkTask
-from girginosvm.features.guest.rebuild import RebuildTask
+from girginosvm.features.guest.rebuild import RebuildReplicatedTask, RebuildTask
 from girginosvm.features.image.service import file_name
 from girginosvm.features.snapshot.handlers import create_snapshot, remove_new_snapshot
 from girginosvm.features.vm.on_host import plan as plans
@@ -52,6 +53,14 @@ async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
     await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
 
 
+async def _rebuild_replicated(work: TaskContext, task: RebuildReplicatedTask) -> None:
+    await changes.prepare(work, task)
+    work.commit()
+    await work.steps.run(work.vm, plans.PowerOff("it is rebuilt"))
+    await changes.commit(work)
+    await changes.wait_for_former_disk(work)
+
+
 async def _remove_new_disk(work: TaskContext, task: RebuildTask) -> None:
     await work.node.host.volumes.remove(work.node.host_path(task.path))
 
@@ -78,6 +87,7 @@ HANDLERS: Final[dict[type, object]] = {
     SetUserData: _check_user_data,
     AddSshKeys: _normalize_keys,
     RebuildTask: TaskHandler(_rebuild, undo=_remove_new_disk),
+    RebuildReplicatedTask: TaskHandler(_rebuild_replicated, has_taken_effect=changes.is_committed),
     ResetNetworkTask: TaskHandler(_reset_network, undo=_remove_snapshot),
     AddSshKeysTask: TaskHandler(_add_ssh_keys),
     SetPasswordTask: TaskHandler(_set_password),

@@ -10,10 +10,15 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.disk_change import service as changes
+from girginosvm.features.disk_change.tasks import TwoNodeTask
 from girginosvm.features.guest.cloud_init import find_draft
+from girginosvm.features.hardware.commands import require_firmware_on_standby
 from girginosvm.features.hardware.disks import get_changeable_vm
 from girginosvm.features.image import service as images
 from girginosvm.features.migration.disks import target_path
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.disks import has_backing
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
@@ -21,6 +26,7 @@ from girginosvm.features.vm.options import get_options, store_options
 from girginosvm.features.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 
@@ -49,6 +55,11 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
         old = disks_of(tx, vm.id)[0]
         rows.release_disk(tx, vm, old, purge=self.purge)
         rows.insert_disk(tx, self._new_disk(old))
+        self._install(tx, vm)
+        return True
+
+    def _install(self, tx: Tx, vm: Vm) -> None:
+        """Record the new system, so that cloud-init runs again."""
         draft = find_draft(tx, vm.id)
         user_data = vm.user_data if draft is None else draft
         rows.update_vm(
@@ -59,7 +70,25 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
         changes = {"instance": options.instance + 1, "is_clone": options.is_clone and draft is None}
         store_options(tx, vm.id, msgspec.structs.replace(options, network_only=False, **changes))
         tx.event("vm.rebuilt", "vm", vm.id, event_text("vm.rebuilt", name=vm.name, image=self.image_name))
-        return True
+
+
+class RebuildReplicatedTask(TwoNodeTask, RebuildTask, frozen=True, kw_only=True):
+    """Rebuilds a replicated VM. ``path`` is the volume that holds the new disk on both nodes."""
+
+    kind = "vm.replicated-rebuild"
+    operation_kind = RebuildTask.kind
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        """Do nothing: the rows of the change keep track of its volumes."""
+
+    def commit(self, tx: Tx, vm: Vm, change: int, *, is_current: bool) -> None:
+        part = changes.take_prepared(tx, vm.id, change)
+        changes.take_from_vm(tx, vm, 0, purge=self.purge, is_current=is_current)
+        changes.give_to_vm(tx, part, 0, image_format=self.image_format)
+        self._install(tx, vm)
+
+    def is_committed(self, db: Database, vm: str) -> bool:
+        return has_backing(db, vm, self.path)
 
 
 @action(
@@ -106,4 +135,8 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             firmware=firmware or row.firmware,
             purge=self.purge,
         )
+        if replicas.uses_replicas(tx, self.vm):
+            require_firmware_on_standby(tx, row, task.firmware)
+            path = changes.begin_new_disk(tx, row, 0, pool=old.pool, size_bytes=size_bytes, image=image.id)
+            task = RebuildReplicatedTask(**msgspec.structs.asdict(task) | {"path": path})
         return tasks.start_task(tx, row, task)

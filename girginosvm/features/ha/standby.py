@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha import legacy
+from girginosvm.features.image import service as images
 from girginosvm.features.migration.start import place
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
@@ -84,5 +85,7 @@ def _check_needs(db: Reader | Tx, vm: Vm, standby: str) -> Iterator[PlacementMes
     for pool in sorted({disk.pool for disk in disks_of(db, vm.id)}):
         if problem := db.value(_UNAVAILABLE_POOL, (pool, standby)):
             yield PlacementMessage("pool-faulty", {"pool": storage.get_pool(db, pool).name, "why": problem})
+    if (iso := get_options(db, vm.id).iso) and not images.local_file(db, iso, standby):
+        yield PlacementMessage("iso-missing", {"image": images.get_image(db, iso).name})
     members = group_members_by_node(db, vm.project, vm.anti_affinity, without_vm=vm.id).get(standby, GroupMembers())
     yield group_conflict(vm.anti_affinity, members, required=not vm.anti_affinity_soft)

@@ -10,6 +10,8 @@ from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.disk_change.service import require_reachable_standby
+from girginosvm.features.hardware import legacy
 from girginosvm.features.hardware.plan_change import rebook
 from girginosvm.features.image import service as images
 from girginosvm.features.node import service as nodes
@@ -185,7 +187,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         require_cpus(tx, row, vcpu)
         require_capacity(tx, row, memory_bytes=0, firmware=self.firmware or "")
         if firmware != row.firmware:
-            _require_firmware_on_standby(tx, row, firmware)
+            require_firmware_on_standby(tx, row, firmware)
         return {"vcpu": vcpu, "memory_bytes": memory_bytes, "firmware": firmware}
 
     def _change_while_off(
@@ -242,7 +244,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         iso = options.iso if self.iso is None else self.iso
         if self.iso:
             images.require_iso(tx, self.iso)
-            replicas.require_local_disks(tx, row, phrase("have an ISO image"))
+            _request_iso_on_standby(tx, row, self.iso)
             images.request_copy(tx, self.iso, row.node)
         if self.boot == "iso" and not iso:
             raise Conflict(
@@ -270,6 +272,13 @@ def _redefine(tx: Tx, row: Vm, size: dict[str, Any]) -> str:
     return operation
 
 
+@since(level=3, before=legacy.request_iso_on_standby)
+def _request_iso_on_standby(tx: Tx, row: Vm, iso: str) -> None:
+    if standby := replicas.other_node(tx, row.id, row.node):
+        require_reachable_standby(tx, row)
+        images.request_copy(tx, iso, standby)
+
+
 def _live_part(options: VmOptions) -> dict[str, Any]:
     """The options that a task gives to the running guest."""
     return {"limits": options.limits, "iso": options.iso, "boots_iso": options.boots_iso}
@@ -283,7 +292,8 @@ def _require_firmware_on_all_nodes(tx: Tx, row: Vm, options: VmOptions) -> None:
 
 
 @since(level=3)
-def _require_firmware_on_standby(tx: Tx, row: Vm, firmware: str) -> None:
+def require_firmware_on_standby(tx: Tx, row: Vm, firmware: str) -> None:
+    """Raise Conflict ``firmware-missing`` if a VM has a standby node that lacks this firmware."""
     standby = replicas.other_node(tx, row.id, row.node)
     if standby and (reason := missing_firmware(tx, standby, firmware, VmOptions())):
         detail = phrase("node {node} {reason}", node=nodes.node_name(tx, standby), reason=reason.message)

@@ -12,8 +12,11 @@ from girginosvm.core.host.pool_paths import default_format, lvm_names
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.disk_change import service as changes
+from girginosvm.features.disk_change.tasks import AddReplicatedDisk, GrowReplicatedDisk, RemoveReplicatedDisk
 from girginosvm.features.hardware import legacy
 from girginosvm.features.migration.disks import target_path
+from girginosvm.features.replica import disks as replica_disks
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
@@ -32,9 +35,15 @@ Number = Annotated[int, field("Number of the disk, as `vm show` has it; the firs
 def get_changeable_vm(tx: Tx, vm: str, what: Message) -> Vm:
     """Return a VM whose disks can be changed. Otherwise ``what`` completes "the VM cannot ..." in the error."""
     row = tasks.get_own_vm(tx, vm)
-    replicas.require_local_disks(tx, row, what)
+    _require_changeable_copies(tx, row, what)
     require_no_snapshots(tx, row, what)
     return row
+
+
+@since(level=3, before=replicas.require_local_disks)
+def _require_changeable_copies(tx: Tx, row: Vm, what: Message) -> None:
+    if replicas.replica_nodes(tx, row.id):
+        changes.require_equal_copies(tx, row)
 
 
 @since(level=3, before=legacy.refused_change)
@@ -102,6 +111,9 @@ class AddDisk(Command, frozen=True, kw_only=True):
                 phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
             )
         pool = storage.get_pool(tx, self.pool or disks[0].pool)
+        if replicas.uses_replicas(tx, self.vm):
+            backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=self.size_gb * GIB)
+            return tasks.start_task(tx, row, AddReplicatedDisk(number=number, backing=backing))
         require_space(tx, row.node, pool.id, self.size_gb * GIB)
         disk_format = default_format(pool.path)
         disk = Disk(
@@ -163,9 +175,13 @@ class GrowDisk(Command, frozen=True, kw_only=True):
                 "the disk has {size_bytes} and cannot be made smaller", size_bytes=format_size(disk.size_bytes)
             )
             raise Invalid("disk-too-small", detail, errors=(field_error("/size_gb", detail),))
-        if lvm_names(disk.path)[0]:
+        is_replicated = replicas.uses_replicas(tx, self.vm)
+        if lvm_names(replica_disks.get_disk(tx, self.vm, disk.n).backing if is_replicated else disk.path)[0]:
             hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
             raise Conflict("disk-unsupported", phrase("a disk on LVM cannot be enlarged"), hint=hint)
+        if is_replicated:
+            changes.begin_growth(tx, row, self.number, size_bytes)
+            return tasks.start_task(tx, row, GrowReplicatedDisk(number=self.number, size_bytes=size_bytes))
         require_space(tx, row.node, disk.pool, size_bytes - disk.size_bytes)
         rows.resize_disk(tx, self.vm, self.number, size_bytes)
         return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk.size_bytes))
@@ -210,4 +226,5 @@ class DetachDisk(Command, frozen=True, kw_only=True):
         if _get_disk(tx, row, self.number).n == 0:
             hint = phrase("to replace it: girginosvm vm rebuild {name}", name=row.name)
             raise Conflict("disk-unsupported", phrase("the first disk of a VM cannot be removed"), hint=hint)
-        return tasks.start_task(tx, row, DetachDiskTask(number=self.number, purge=self.purge))
+        task = RemoveReplicatedDisk if replicas.uses_replicas(tx, self.vm) else DetachDiskTask
+        return tasks.start_task(tx, row, task(number=self.number, purge=self.purge))

@@ -12,6 +12,7 @@ from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.disk_change.handlers import wait_for_image_on_standby
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
@@ -35,6 +36,8 @@ async def _guest(work: TaskContext) -> ObservedDomain | None:
 async def _apply_options(work: TaskContext, task: ApplyOptions) -> None:
     if task.options.iso:
         await work.wait_for_image(task.options.iso)
+    if task.options.iso not in ("", work.vm.options.iso):
+        await wait_for_image_on_standby(work, task.options.iso)
     work.commit()
     await _update(work, replace(work.vm, options=task.options))
 

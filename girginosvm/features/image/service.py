@@ -2,11 +2,12 @@
 
 from typing import Final
 
-from girginosvm.core.errors import Conflict, NotFound, Unavailable
+from girginosvm.core.errors import Conflict, HostError, NotFound, Unavailable
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image.records import Image, find_image, images_on
+from girginosvm.features.node.service import node_name
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -79,7 +80,17 @@ def request_copy(tx: Tx, image: str, node: str) -> None:
     tx.execute("INSERT OR IGNORE INTO image_copy VALUES (?, ?, 'wanted', '', '', ?)", (image, node, tx.log_time_ms))
 
 
-def local_file(reader: Reader, image: str, node: str) -> str:
+def has_arrived(reader: Reader, image: str, node: str) -> bool:
+    """Return whether a node has an image whose copy was requested. Raises HostError ``image-fetch`` if that fails."""
+    row = reader.one("SELECT * FROM image_copy WHERE image = ? AND node = ?", (image, node))
+    if row is None or (row["state"] != "ready" and row["problem"]):
+        reason = row["problem"] if row else phrase("it was deleted")
+        detail = phrase("node {node} cannot get the image: {reason}", node=node_name(reader, node), reason=reason)
+        raise HostError("image-fetch", detail)
+    return bool(row["state"] == "ready")
+
+
+def local_file(reader: Database, image: str, node: str) -> str:
     """Return the file name of an image on a node, or an empty text if the node does not have it."""
     image_format = reader.value(
         "SELECT image.format FROM image_copy c JOIN image ON image.id = c.image "

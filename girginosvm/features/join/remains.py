@@ -30,7 +30,12 @@ def remaining_disks(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
             vm_name=vm_name,
             at_ms=reader.log_time_ms,
         )
-        for vm_name, disk in (*_leftovers(reader, node), *_arriving(reader, node), *_copies(reader, node))
+        for vm_name, disk in (
+            *_leftovers(reader, node),
+            *_arriving(reader, node),
+            *_copies(reader, node),
+            *_spare_disks(reader, node),
+        )
     )
 
 
@@ -60,4 +65,10 @@ def _copies(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
         "WHERE r.node = ? ORDER BY d.vm, d.n",
         (node,),
     ):
+        yield row["name"], LeftoverDisk(row["backing"], row["pool"], row["size_bytes"], "")
+
+
+def _spare_disks(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
+    sql = "SELECT * FROM disk_change WHERE node = ? AND step NOT IN ('extend', 'extended') ORDER BY vm, minor"
+    for row in reader.all(sql, (node,)):
         yield row["name"], LeftoverDisk(row["backing"], row["pool"], row["size_bytes"], "")

@@ -1,6 +1,9 @@
 """What migrations do differently below feature level 3. Old log entries must give the same rows."""
 
+from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.records import Migration
+from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -40,3 +43,12 @@ def has_pool(tx: Tx, migration: Migration) -> bool:
 def can_hand_over(db: Reader | Tx, row: Vm) -> bool:
     """Move no VM that is off to another node."""
     return False
+
+
+def refuse_iso(tx: Tx, row: Vm) -> None:
+    """Below level 3 a VM with an ISO image cannot be replicated."""
+    if get_options(tx, row.id).iso:
+        hint = f'girginosvm vm set {row.name} --iso ""'
+        raise Conflict(
+            "migration-unsupported", phrase("cannot replicate VM {name}: it has an ISO image", name=row.name), hint=hint
+        )

@@ -22,6 +22,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.disks import request_iso
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.reserve import service as reserve
 from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
@@ -250,11 +251,8 @@ def start_disk_copy(
     require_no_snapshots(
         tx, row, phrase("be replicated") if kind == "vm.replicate" else phrase("change its pool on the same node")
     )
-    if kind == "vm.replicate" and get_options(tx, row.id).iso:
-        hint = f'girginosvm vm set {row.name} --iso ""'
-        raise Conflict(
-            "migration-unsupported", phrase("cannot replicate VM {name}: it has an ISO image", name=row.name), hint=hint
-        )
+    if kind == "vm.replicate":
+        _request_iso_on_standby(tx, row)
     row = _keep_guest_off(tx, row)
     if row.power == "on":
         _require_running(tx, row)
@@ -277,6 +275,11 @@ def start_disk_copy(
         vcpu=0,
     )
     return OperationStarted(row.id, _start_operation(tx, row, kind, message("step.copying-disks")), row.node)
+
+
+@since(level=3, before=legacy.refuse_iso)
+def _request_iso_on_standby(tx: Tx, row: Vm) -> None:
+    request_iso(tx, row.id, replicas.other_node(tx, row.id, row.node))
 
 
 @since(level=3, before=legacy.keep_guest_off)

@@ -58,6 +58,7 @@ MESSAGES: Final = {
     "more-network-unavailable": "other nodes without the network: {count}",
     "pool-unknown": "has not reported storage pool {pool} yet",
     "pool-faulty": "cannot use storage pool {pool}: {why}",
+    "iso-missing": "does not have the ISO image {image} yet",
     "memory": "has too little memory: {free} free, {asked} requested",
     "memory-reserved": "has too little memory: {free} free beside {reserved} reserved for failovers, {asked} requested",
     "pool-full": "has too little space in storage pool {pool}: {left} free above its reserve of {reserve}, {asked} "

@@ -51,6 +51,7 @@ STORED_MESSAGES: Final = {
     "more-network-unavailable": "other nodes without the network: {count}",
     "pool-unknown": "has not shown pool {pool} yet",
     "pool-faulty": "cannot use pool {pool}: {why}",
+    "iso-missing": "does not have the ISO image {image} yet",
     "memory": "has {free} of memory free, {asked} asked",
     "memory-reserved": "has too little memory: {free} free beside {reserved} reserved for failovers, {asked} requested",
     "pool-full": "has pool {pool} with {left} left above its reserve of {reserve}, {asked} asked",

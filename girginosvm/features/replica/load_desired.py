@@ -13,6 +13,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.network.service import routed_addresses
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.addresses import replication_addresses
+from girginosvm.features.replica.disks import changes_volumes, volumes_on
 from girginosvm.features.replica.failover_policy import Policy, has_enough_nodes, lease_wait_ms, load_policy
 from girginosvm.features.replica.plan import DesiredReplica
 from girginosvm.features.replica.records import ObservedCopy, ReplicaSet
@@ -56,14 +57,6 @@ class _Peer(Record, frozen=True, kw_only=True):
     number: int
     address: str
     api: str
-
-
-class _Disk(Record, frozen=True, kw_only=True):
-    n: int
-    minor: int
-    backing: str
-    size_bytes: int
-    pool_path: str
 
 
 class ReplicaRows(msgspec.Struct, frozen=True):
@@ -119,14 +112,9 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         "WHERE vm = ? AND removing = 0 ORDER BY number",
         (vm,),
     )
-    disks = reader.load(
-        _Disk,
-        "SELECT d.*, ifnull(pool.path, '') AS pool_path FROM replica_disk d LEFT JOIN pool ON pool.id = d.pool "
-        "WHERE vm = ? ORDER BY n",
-        (vm,),
-    )
     addresses, settings = replication_addresses(reader, vm), context.settings
     second = {copy.node: _with_port_of(addresses[copy.node], copy.address) for copy in copies if copy.node in addresses}
+    disks = volumes_on(reader, vm, context.node, with_spares=not row.removing)
     spec = ReplicaSpec(
         vm=vm,
         node=context.node,
@@ -134,7 +122,8 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         port=row.port,
         secret=row.secret,
         disks=tuple(
-            ReplicaDisk(disk.n, disk.minor, context.host_path(disk.backing), disk.size_bytes) for disk in disks
+            ReplicaDisk(disk.volume_number, disk.minor, context.host_path(disk.backing), disk.size_bytes, disk.n < 0)
+            for disk in disks
         ),
         verifiable=row.verifiable,
         resync_min_mib_s=min(settings.resync_min_mib_s, settings.resync_max_mib_s),
@@ -173,7 +162,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         attempt=row.attempt,
         discarded_node="" if is_needed and row.discards == context.node else row.discards,
         is_forced=row.forced == context.node == row.vm_node and not row.moves,
-        wants_protection=policy.armed and row.can_be_protected,
+        wants_protection=policy.armed and row.can_be_protected and not changes_volumes(reader, vm),
         is_protected=row.protected,
         epoch=row.epoch,
         lease=lease,

@@ -60,6 +60,7 @@ class ReplicaReconciler:
         "replica_disk",
         "replica_replaced",
         "replica_address",
+        "disk_change",
         "vm",
         "vm_nic",
         "vm_migration",

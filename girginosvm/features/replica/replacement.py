@@ -14,6 +14,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import legacy
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.disks import request_iso
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
@@ -94,6 +95,7 @@ def replace_standby(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
     else:
         tx.insert("replica", vm=vm.id, node=second, number=1 - own_number, removing=0, keeps=0, booked=1)
     tx.execute("INSERT INTO replica_incomplete VALUES (?, ?) ON CONFLICT DO NOTHING", copy)
+    request_iso(tx, *copy)
 
 
 def _renew(tx: Tx, vm: VmView, node: str) -> None:
@@ -140,6 +142,7 @@ def restore(tx: Tx, vm: VmView, node: str) -> None:
     )
     tx.execute("DELETE FROM replica_replaced WHERE vm = ? AND node = ?", copy)
     tx.execute("UPDATE replica SET removing = 0, keeps = 0 WHERE vm = ? AND node = ?", copy)
+    request_iso(tx, *copy)
     reason = phrase("the VM needs its earlier copy on {node}", node=nodes.node_name(tx, node))
     operations.overtake(tx, f"{vm.id} copy", reason.text, reason)
     text = event_text("vm.old-copy-restored", name=vm.name, node=nodes.node_name(tx, node))

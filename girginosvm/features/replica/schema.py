@@ -105,4 +105,24 @@ END;
 """,
         level=3,
     ),
+    # Disks change while they are replicated. ``volume``: see ``ReplicatedDisk``.
+    SchemaChange(
+        4,
+        """
+ALTER TABLE replica_disk ADD COLUMN volume INTEGER;
+CREATE TRIGGER replica_disk_added AFTER INSERT ON replica_disk BEGIN
+  INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM replica WHERE vm = new.vm AND booked = 1
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER replica_disk_resized AFTER UPDATE OF size_bytes ON replica_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes + new.size_bytes - old.size_bytes
+    WHERE pool = new.pool AND node IN (SELECT node FROM replica WHERE vm = new.vm AND booked = 1);
+END;
+CREATE TRIGGER replica_disk_deleted AFTER DELETE ON replica_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes
+    WHERE pool = old.pool AND node IN (SELECT node FROM replica WHERE vm = old.vm AND booked = 1);
+END;
+""",
+        level=3,
+    ),
 )

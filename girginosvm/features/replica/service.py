@@ -291,8 +291,9 @@ def free_minor(tx: Tx) -> int:
     A disk has the same number on every node, so that the VM can run on each.
     """
     row = tx.all(
-        "SELECT used.minor + 1 AS minor FROM (SELECT ? AS minor UNION ALL SELECT minor FROM replica_disk) used "
-        "WHERE NOT EXISTS (SELECT 1 FROM replica_disk d WHERE d.minor = used.minor + 1) ORDER BY used.minor LIMIT 1",
+        "SELECT used.minor + 1 AS minor FROM (SELECT ? AS minor UNION ALL SELECT minor FROM replica_disk "
+        "UNION ALL SELECT minor FROM disk_change) used WHERE used.minor + 1 NOT IN (SELECT minor FROM replica_disk "
+        "UNION ALL SELECT minor FROM disk_change) ORDER BY used.minor LIMIT 1",
         (_FIRST_MINOR - 1,),
     )[0]
     return int(row["minor"])

@@ -135,6 +135,8 @@ async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:
                 "volume-lost",
                 phrase("the copy {backing} is missing; its storage pool may not be mounted", backing=disk.backing),
             )
+        if desired.is_known:  # it is smaller than the disk if the host has failed during an enlargement
+            continue
         await volumes.ensure_pool(pool)
         size_bytes = backing_bytes(disk.size_bytes)
         await volumes.ensure(VolumeSpec(path=disk.backing, format="raw", size_bytes=size_bytes, pool=pool))

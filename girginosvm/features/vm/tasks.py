@@ -31,16 +31,18 @@ _TYPES: Final[dict[str, type[Task]]] = {}
 class Task(msgspec.Struct, frozen=True, kw_only=True):
     """Base class of tasks. The manifest of its feature names the handler that does the work on the node.
 
-    ``kind`` is stored with the task, and is also the kind of its operation.
+    ``kind`` is stored with the task, and is also the kind of its operation unless there is an ``operation_kind``.
     """
 
     kind: ClassVar[str]
+    operation_kind: ClassVar[str] = ""
     pauses_guest: ClassVar[bool] = False
     has_handler: ClassVar[bool] = True  # false if the task of another VM ends this one
     is_cancellable: ClassVar[bool] = False  # by a user or a power-off; the deletion of its VM ends every task
 
     def __init_subclass__(cls) -> None:
-        _TYPES[cls.kind] = cls
+        if "kind" in vars(cls):  # otherwise it is a base class
+            _TYPES[cls.kind] = cls
 
     @property
     def waiting_vm(self) -> str:
@@ -124,7 +126,7 @@ def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
     """Store a task for an idle VM, and start its operation."""
     operation = operations.start(
         tx,
-        kind=task.kind,
+        kind=task.operation_kind or task.kind,
         resource="vm",
         subject_id=_subject(row.id, tx.index),
         name=row.name,

@@ -5,6 +5,7 @@ DRBD's metadata is at the end of the volume. All files have a size in whole MiB 
 
 from __future__ import annotations
 
+import asyncio
 import os
 import stat
 from pathlib import Path
@@ -13,11 +14,13 @@ from typing import Final
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
+from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.process import run, run_checked
 
 _SUPERBLOCK_BYTES: Final = 4096  # the last block of the metadata
 _MAGIC: Final = b"\x83\x74\x02"  # at byte 60; the fourth byte is the version
 _MAGIC_OFFSET: Final = 60
+_SECTOR_BYTES: Final = 512
 
 
 async def attach(disk: ReplicaDisk) -> str:
@@ -57,11 +60,36 @@ async def extend(disk: ReplicaDisk) -> None:
     if not device:
         return
     try:
-        is_extended = _extend(disk)
+        _extend(disk)
+        await asyncio.to_thread(fsync_path, Path(disk.backing))
     except OSError as error:
         raise disk_error("volume-failed", disk.backing, error) from error
-    if is_extended:
+    await run_checked("losetup", "--set-capacity", device)
+
+
+async def find_end(disk: ReplicaDisk) -> None:
+    """Do ``restore_end`` for a raw file that has kept its loop device. DRBD must not be using it."""
+    device = "" if disk.backing.startswith("/dev/") else await _find_loop_device(disk.backing)
+    if not device:
+        return
+    try:
+        size_bytes = os.stat(disk.backing).st_size
+        restore_end(disk.backing)
+        is_restored = os.stat(disk.backing).st_size != size_bytes
+    except OSError as error:
+        raise disk_error("volume-failed", disk.backing, error) from error
+    if is_restored:
         await run_checked("losetup", "--set-capacity", device)
+
+
+def read_sizes(volume: str) -> tuple[int, int]:
+    """Return the size that DRBD has last given a disk, or 0 if it has had none, and the size of its volume."""
+    with open(volume, "rb") as file:
+        size_bytes = file.seek(0, os.SEEK_END)
+        file.seek((size_bytes // _SUPERBLOCK_BYTES - 1) * _SUPERBLOCK_BYTES)
+        block = file.read(_SUPERBLOCK_BYTES)
+    sectors = int.from_bytes(block[:8]) if block.startswith(_MAGIC, _MAGIC_OFFSET) else 0
+    return sectors * _SECTOR_BYTES, size_bytes
 
 
 def has_metadata(volume: str) -> bool:
@@ -79,13 +107,10 @@ async def _find_loop_device(path: str) -> str:
     return output.split()[0] if output.split() else ""
 
 
-def _extend(disk: ReplicaDisk) -> bool:
-    """Extend a raw file to the size that the disk needs. Returns whether it was smaller."""
-    needed = backing_bytes(disk.size_bytes)
-    if os.stat(disk.backing).st_size >= needed:
-        return False
-    os.truncate(disk.backing, needed)
-    return True
+def _extend(disk: ReplicaDisk) -> None:
+    """Extend a raw file that is smaller than the disk needs."""
+    if os.stat(disk.backing).st_size < backing_bytes(disk.size_bytes):
+        os.truncate(disk.backing, backing_bytes(disk.size_bytes))
 
 
 def restore_end(path: str) -> None:

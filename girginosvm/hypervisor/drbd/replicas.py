@@ -12,6 +12,7 @@ import contextlib
 import os
 import re
 import socket
+from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from typing import Final
@@ -20,7 +21,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaDisk, ReplicaSpec
-from girginosvm.hypervisor.drbd import backing, config, kernel_module, status
+from girginosvm.hypervisor.drbd import backing, config, kernel_module, status, volumes
 from girginosvm.hypervisor.drbd.shared_read import SharedRead
 from girginosvm.hypervisor.process import ProcessResult, read_lines, run, run_checked
 
@@ -48,6 +49,8 @@ class DrbdReplicas:
         # Each read lists all resources, and the steps of all VMs begin together when the other node fails.
         self._status = SharedRead(self._read_status)
         self._observe = SharedRead(self._describe_all)
+        # One for each VM: a smaller size that came second would cut a disk off.
+        self._resizes: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def problem(self) -> str:
         """See ``Replicas``."""
@@ -87,6 +90,9 @@ class DrbdReplicas:
         applied, resource = self._applied(spec.vm), (await self._status()).get(spec.vm)
         if resource is None:
             self._path(spec.vm, "fencing").unlink(missing_ok=True)
+        if applied is not None and (gone := _disks_missing_in(spec, applied.spec)):
+            applied = await self._drop_disks(applied, gone, resource, version)
+            resource = (await self._status()).get(spec.vm)
         attaches = resource is None or status.describe(spec, resource).disk == "missing"
         if attaches:
             self._path(spec.vm, "connected").unlink(missing_ok=True)
@@ -95,14 +101,53 @@ class DrbdReplicas:
         if applied is None or not applied.complete or attaches:
             await self._bring_up(spec, version)
         elif applied.spec != spec:
-            # Only a larger size leaves the connections as they are: adjust(8) would connect copies that have given up.
+            # adjust(8) would connect copies that have given up, so it runs only if it has to.
             if _without_sizes(applied.spec) == _without_sizes(spec):
                 await self._write_config(spec, version, fencing=self._has_fencing(spec.vm))
                 self._write(spec, complete=True)
             else:
                 await self._bring_up(spec, version)
-                await self._detach([disk for disk in applied.spec.disks if disk.backing not in _volumes(spec)])
-        await self._grow(spec)
+
+    async def _drop_disks(
+        self, applied: _Applied, gone: list[ReplicaDisk], resource: status.ResourceStatus | None, version: int
+    ) -> _Applied:
+        """Take disks out of a resource, and return what is left of it."""
+        for disk in gone:
+            await volumes.drop(disk, resource, version)
+        spec = msgspec.structs.replace(applied.spec, disks=tuple(d for d in applied.spec.disks if d not in gone))
+        if applied.complete:
+            await self._write_config(spec, version, fencing=self._has_fencing(spec.vm))
+        self._write(spec, complete=applied.complete)
+        return _Applied(spec, applied.complete)
+
+    async def make_room(self, vm: str, number: int, size_bytes: int) -> None:
+        """See ``Replicas``. DRBD moves its metadata to the new end when the primary asks for the size."""
+        spec, _ = await self._require(vm)
+        await backing.extend(msgspec.structs.replace(_get_disk(spec, number), size_bytes=size_bytes))
+
+    async def grow(self, vm: str, number: int, size_bytes: int) -> bool:
+        """See ``Replicas``. The new part of a file has only zeros, and the former metadata at its beginning."""
+        async with self._resizes[vm]:
+            spec, resource = await self._require(vm)
+            replica, disk = status.describe(spec, resource), _get_disk(spec, number)
+            if resource.size_bytes(number) < size_bytes and replica.primary and replica.is_in_sync:
+                await backing.extend(msgspec.structs.replace(disk, size_bytes=size_bytes))
+                # It fails, or has no effect, if the other host has no room.
+                await run("drbdsetup", "resize", str(disk.minor), f"--size={-(-size_bytes // 1024)}K", "--assume-clean")
+                _, resource = await self._require(vm)
+            return resource.size_bytes(number) >= size_bytes
+
+    async def activate_disk(self, vm: str, number: int) -> bool:
+        """See ``Replicas``."""
+        spec, resource = await self._require(vm)
+        if _get_disk(spec, number).is_spare and resource.states_of_copies(number) == {"inconsistent"}:
+            self._check(spec, await self._drbdadm(vm, "new-current-uuid", "--clear-bitmap", f"{vm}/{number}"))
+            spec, resource = await self._require(vm)
+        if resource.states_of_copies(number) != {"up-to-date"}:
+            return False
+        if status.describe(spec, resource).primary and kernel_module.loaded_version() < 9:
+            self._check(spec, await run("drbdsetup", "primary", str(_get_disk(spec, number).minor)))
+        return True
 
     async def _drop_peers(self, old: ReplicaSpec, new: ReplicaSpec, version: int) -> None:
         """Free the place of each host that no longer has a copy, before another host gets its number.
@@ -134,8 +179,6 @@ class DrbdReplicas:
         if result.code and not status.describe(spec, resource).primary:
             await self._drbdadm(vm, "secondary", vm)
         self._check(spec, result)
-        if any(resource.size_bytes(disk.number) < disk.size_bytes for disk in spec.disks):
-            await self._grow(spec)
 
     async def demote(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -206,6 +249,7 @@ class DrbdReplicas:
         if vm in await self._status():
             self._check(applied.spec, await run("drbdsetup", "down", vm))
         await self._detach(applied.spec.disks)
+        self._resizes.pop(vm, None)
         for suffix in ("conf", "res", "fencing", "connected", "json"):  # the last one is needed to repeat this
             self._path(vm, suffix).unlink(missing_ok=True)
 
@@ -225,10 +269,17 @@ class DrbdReplicas:
 
     async def _bring_up(self, spec: ReplicaSpec, version: int) -> None:
         """Bring the resource from any state to ``spec``, without a larger size."""
+        async with self._resizes[spec.vm]:
+            await self._adjust(spec, version)
+
+    async def _adjust(self, spec: ReplicaSpec, version: int) -> None:
         self._write(spec, complete=False)
-        devices = await self._write_config(spec, version, fencing=self._has_fencing(spec.vm))
+        resource = (await self._status()).get(spec.vm)
+        fitted = msgspec.structs.replace(spec, disks=tuple([await volumes.fit(disk, resource) for disk in spec.disks]))
+        devices = await self._write_config(fitted, version, fencing=self._has_fencing(spec.vm))
         for disk in spec.disks:
-            if not await asyncio.to_thread(backing.has_metadata, devices[disk.number]):
+            is_attached = resource is not None and resource.is_attached(disk.number)
+            if not is_attached and not await asyncio.to_thread(backing.has_metadata, devices[disk.number]):
                 peers = [f"--max-peers={_COPIES_OF_METADATA}"] if version >= 9 else []
                 self._check(spec, await self._drbdadm(spec.vm, "create-md", *peers, f"{spec.vm}/{disk.number}"))
         result = await self._drbdadm(spec.vm, "adjust", spec.vm)
@@ -237,19 +288,11 @@ class DrbdReplicas:
             self._check(spec, result)
         self._write(spec, complete=True)
 
-    async def _grow(self, spec: ReplicaSpec) -> None:
-        """Extend disks that are smaller than ``spec``. DRBD refuses that until all copies are connected and large
-        enough and one host is primary, so the next call tries it again."""
-        resource = (await self._status())[spec.vm]
-        small = [disk for disk in spec.disks if resource.size_bytes(disk.number) < disk.size_bytes]
-        for disk in small:
-            await backing.extend(disk)
-        peers = status.describe(spec, resource).peers
-        if small and all(peer.connection == "connected" for peer in peers):
-            await self._drbdadm(spec.vm, "--", *([] if peers else ["--assume-peer-has-space"]), "resize", spec.vm)
-
     async def _detach(self, disks: Iterable[ReplicaDisk]) -> None:
+        """Remove the loop devices. A file loses the room for an enlargement that has not happened."""
         for disk in disks:
+            with contextlib.suppress(HostError):  # its disk may have failed
+                await backing.find_end(disk)
             await backing.detach(disk)
 
     async def _read_status(self) -> dict[str, status.ResourceStatus]:
@@ -319,10 +362,19 @@ class DrbdReplicas:
         raise HostError("replica-failed", detail)
 
 
-def _volumes(spec: ReplicaSpec) -> set[str]:
-    return {disk.backing for disk in spec.disks}
+def _disks_missing_in(new: ReplicaSpec, old: ReplicaSpec) -> list[ReplicaDisk]:
+    kept = {disk.backing for disk in new.disks}
+    return [disk for disk in old.disks if disk.backing not in kept]
+
+
+def _get_disk(spec: ReplicaSpec, number: int) -> ReplicaDisk:
+    disk = next((disk for disk in spec.disks if disk.number == number), None)
+    if disk is None:
+        raise HostError("replica-missing", f"the DRBD resource {spec.vm} has no volume {number} on this host")
+    return disk
 
 
 def _without_sizes(spec: ReplicaSpec) -> ReplicaSpec:
-    disks = tuple(msgspec.structs.replace(disk, size_bytes=0) for disk in spec.disks)
+    """Return what DRBD has to be told of a specification."""
+    disks = tuple(ReplicaDisk(d.number, d.minor, d.backing, 0) for d in sorted(spec.disks, key=lambda d: d.number))
     return msgspec.structs.replace(spec, disks=disks)

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
+from girginosvm.core.host.replica_types import ObservedDisk, ObservedPeer, ObservedReplica, ReplicaSpec
 
 # From best to worst. States that last only a moment count as the one before.
 _DISK_STATES: Final = {
@@ -33,6 +33,16 @@ class ResourceStatus(msgspec.Struct):
     disks: dict[int, dict[str, str]] = {}
     connections: dict[str, dict[str, str]] = {}
     peer_disks: dict[str, dict[int, dict[str, str]]] = {}
+
+    def is_attached(self, disk: int) -> bool:
+        """Return whether DRBD uses the backing volume of a disk."""
+        return _DISK_STATES.get(self.disks.get(disk, {}).get("disk", "Diskless")) != "missing"
+
+    def states_of_copies(self, disk: int) -> set[str]:
+        """Return the states that a disk has on this host and on the other one."""
+        own = self.disks.get(disk, {}).get("disk", "Diskless")
+        others = [disks.get(disk, {}).get("peer-disk", "DUnknown") for disks in self.peer_disks.values()]
+        return {_worst([state]) for state in (own, *(others or ["DUnknown"]))}
 
     def size_bytes(self, disk: int) -> int:
         """Return the present size of a disk, 0 when it is missing."""
@@ -67,12 +77,20 @@ def parse_status(output: str) -> dict[str, ResourceStatus]:
 
 def describe(spec: ReplicaSpec, status: ResourceStatus, *, fencing: bool = False) -> ObservedReplica:
     """Return a resource of ours as the features see it."""
-    disks = [fields.get("disk", "Diskless") for fields in status.disks.values()]
+    disks = [fields.get("disk", "Diskless") for fields in _without_spares(spec, status.disks)]
     return ObservedReplica(
         vm=spec.vm,
         primary=status.resource.get("role") == "Primary",
         disk=_worst(disks or ["Diskless"]),
-        size_bytes=sum(status.size_bytes(number) for number in status.disks),
+        disks=tuple(
+            ObservedDisk(
+                number=disk.number,
+                size_bytes=status.size_bytes(disk.number),
+                is_attached=status.is_attached(disk.number),
+                is_spare=disk.is_spare,
+            )
+            for disk in spec.disks
+        ),
         peers=tuple(_describe_peer(spec, status, node.id) for node in spec.nodes if node.id != spec.node),
         fencing=fencing,
         suspended="fencing" in status.resource.get("suspended", ""),
@@ -82,12 +100,12 @@ def describe(spec: ReplicaSpec, status: ResourceStatus, *, fencing: bool = False
 def _describe_peer(spec: ReplicaSpec, status: ResourceStatus, node: str) -> ObservedPeer:
     name = node if node in status.connections else _UNNAMED_PEER
     connection = status.connections.get(name, {}).get("connection", "StandAlone")
-    disks = status.peer_disks.get(name, {}).values()
+    disks = _without_spares(spec, status.peer_disks.get(name, {}))
     out_of_sync_bytes = sum(int(fields.get("out-of-sync", 0)) * 1024 for fields in disks)
     if connection != "Connected":
         state = "off" if connection in _GIVEN_UP else "connecting"
         return ObservedPeer(node=node, connection=state, out_of_sync_bytes=out_of_sync_bytes)
-    total_bytes = sum(disk.size_bytes for disk in spec.disks)
+    total_bytes = sum(disk.size_bytes for disk in spec.disks if not disk.is_spare)
     return ObservedPeer(
         node=node,
         connection="connected",
@@ -96,6 +114,11 @@ def _describe_peer(spec: ReplicaSpec, status: ResourceStatus, node: str) -> Obse
         synced_percent=max(0, total_bytes - out_of_sync_bytes) * 100 // total_bytes,
         out_of_sync_bytes=out_of_sync_bytes,
     )
+
+
+def _without_spares(spec: ReplicaSpec, disks: dict[int, dict[str, str]]) -> list[dict[str, str]]:
+    spares = {disk.number for disk in spec.disks if disk.is_spare}
+    return [fields for number, fields in disks.items() if number not in spares]
 
 
 def _worst(states: list[str]) -> str:

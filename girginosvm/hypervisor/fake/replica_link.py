@@ -32,8 +32,9 @@ class FakeCopy(msgspec.Struct):
     history: list[str] = []  # the generations of the data, the newest last; empty: new, or not completely copied
     content: str = ""  # what ``FakeReplicas.write`` has written
     unsent_bytes: int = 0  # written while the other copy was away
-    size_bytes: int = 0
-    wanted_bytes: int = 0
+    sizes: dict[int, int] = {}  # of its disks, by number
+    room: dict[int, int] = {}  # the sizes to which they can grow
+    new_disks: list[int] = []  # those that were added, and have been neither declared equal nor copied
     up: bool = False
     primary: bool = False
     two_primaries: bool = False
@@ -143,11 +144,6 @@ class FakeResource(msgspec.Struct):
                     copy.content, copy.flushed, copy.has_lost_cache = copy.flushed, None, True
         for pair in combinations(sorted(self.copies), 2):
             self._settle_pair(*pair)
-        for connected in self.connected:
-            copies = [self.copies[node] for node in connected.split()]
-            wanted_bytes = min(copy.wanted_bytes for copy in copies)
-            for copy in copies if any(copy.primary for copy in copies) else ():
-                copy.size_bytes = max(copy.size_bytes, wanted_bytes)
 
     def _settle_pair(self, first: str, second: str) -> None:
         pair, one, other = f"{first} {second}", self.copies[first], self.copies[second]

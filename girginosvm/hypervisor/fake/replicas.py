@@ -11,8 +11,9 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
-from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaSpec
+from girginosvm.core.host.replica_types import ObservedDisk, ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaSpec
 from girginosvm.hypervisor.fake.replica_link import (
     INCONSISTENT,
     MISSING,
@@ -53,14 +54,19 @@ class FakeReplicas:
     async def ensure(self, spec: ReplicaSpec) -> None:
         """See ``Replicas``."""
         await self._state.apply_faults("replicas.ensure")
-        self._grow_backing(spec)
+        self._require_backing(spec)
+        if before := self._state.section("replicas").get(spec.vm):
+            old, kept = msgspec.convert(before, ReplicaSpec), {disk.backing for disk in spec.disks}
+            self._require_unused(
+                msgspec.structs.replace(old, disks=tuple(d for d in old.disks if d.backing not in kept))
+            )
         saved = self._state.section("replica_data").get(spec.disks[0].backing)
         with self._state.edit("replicas") as replicas:
             replicas[spec.vm] = msgspec.to_builtins(spec)
         with _link(spec).edit() as resource:
             copy = resource.copies.get(spec.node)
             if copy is None:
-                copy = resource.copies[spec.node] = msgspec.convert(saved or {}, FakeCopy)
+                copy = resource.copies[spec.node] = msgspec.convert(saved or {}, FakeCopy, str_keys=True)
             if not copy.up or copy.disk == MISSING:
                 with self._state.edit("replicas_connected") as connected:
                     connected.pop(spec.vm, None)
@@ -72,11 +78,38 @@ class FakeReplicas:
                 copy.is_refused = copy.is_older_than(copy.exposed) and not resource.current_copies(spec.node)
                 if not copy.is_refused:
                     copy.attach()
-            copy.wanted_bytes = sum(disk.size_bytes for disk in spec.disks)
-            if len(spec.nodes) == 1 or not copy.size_bytes:
-                copy.size_bytes = max(copy.size_bytes, copy.wanted_bytes)
+            _set_disks(copy, spec)
         if copy.is_refused:
             raise HostError("replica-failed", "DRBD: Failure: (150) Can only attach to the data we lost last")
+
+    async def make_room(self, vm: str, number: int, size_bytes: int) -> None:
+        """See ``Replicas``."""
+        await self._state.apply_faults("replicas.make_room")
+        self._extend(self._require(vm), number, size_bytes)
+
+    async def grow(self, vm: str, number: int, size_bytes: int) -> bool:
+        """See ``Replicas``."""
+        await self._state.apply_faults("replicas.grow")
+        spec = self._require(vm)
+        if (replica := _observe(spec)) and replica.primary and replica.is_in_sync:
+            self._extend(spec, number, size_bytes)
+            with _link(spec).edit() as resource:
+                copies = [resource.copies[spec.node], *resource.peers(spec.node)]
+                for copy in copies if all(copy.room.get(number, 0) >= size_bytes for copy in copies) else ():
+                    copy.sizes[number] = max(copy.sizes[number], size_bytes)
+        return _link(spec).read().copies[spec.node].sizes[_get_disk(spec, number).number] >= size_bytes
+
+    async def activate_disk(self, vm: str, number: int) -> bool:
+        """See ``Replicas``."""
+        await self._state.apply_faults("replicas.activate_disk")
+        spec = self._require(vm)
+        with _link(spec).edit() as resource:
+            copies = [resource.copies[spec.node], *resource.peers(spec.node)]
+            if len(copies) < 2 or any(number not in copy.sizes for copy in copies):
+                return False
+            for copy in copies if _get_disk(spec, number).is_spare else ():
+                copy.new_disks = [each for each in copy.new_disks if each != number]
+            return all(number not in copy.new_disks for copy in copies)
 
     async def skip_first_sync(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -104,6 +137,8 @@ class FakeReplicas:
                 peer.primary and not (peer.two_primaries and copy.two_primaries) for peer in peers
             ):
                 raise HostError("replica-refused", f"another host writes to the disks of {vm}")
+            if copy.new_disks and not force:
+                raise HostError("replica-refused", f"this host has no up-to-date copy of a new disk of {vm}")
             if not any(each.disk == UP_TO_DATE for each in (copy, *peers)):
                 if not force or copy.disk == MISSING:
                     raise HostError("replica-refused", f"this host has no up-to-date copy of the disks of {vm}")
@@ -179,16 +214,18 @@ class FakeReplicas:
         with _link(spec).edit() as resource:
             copy = resource.copies.get(spec.node)
             if copy is not None:
+                self._give_up_room(spec, copy)
                 with self._state.edit("replica_data") as data:
                     kept = FakeCopy(
                         disk=copy.disk,
                         history=copy.history,
                         content=copy.content,
-                        size_bytes=copy.size_bytes,
+                        sizes=copy.sizes,
+                        room=copy.room,
                         has_lost_cache=copy.has_lost_cache,
                         is_marked=copy.is_marked,
                     )
-                    data[spec.disks[0].backing] = msgspec.to_builtins(kept)
+                    data[spec.disks[0].backing] = msgspec.to_builtins(kept, str_keys=True)
                 copy.up = False
                 resource.settle()
                 del resource.copies[spec.node]
@@ -257,14 +294,43 @@ class FakeReplicas:
             if devices & {Path(disk["path"]).name for disk in live.get("disks", ())}:
                 raise HostError("replica-in-use", f"a program has the disks of {spec.vm} open")
 
-    def _grow_backing(self, spec: ReplicaSpec) -> None:
+    def _require_backing(self, spec: ReplicaSpec) -> None:
+        for disk in spec.disks:
+            if disk.backing not in self._state.section("volumes"):
+                raise HostError("volume-lost", f"{disk.backing}: No such file or directory")
+
+    def _give_up_room(self, spec: ReplicaSpec, copy: FakeCopy) -> None:
         with self._state.edit("volumes") as volumes:
             for disk in spec.disks:
-                if disk.backing.startswith("/dev/"):
-                    continue
-                if disk.backing not in volumes:
-                    raise HostError("volume-lost", f"{disk.backing}: No such file or directory")
-                volumes[disk.backing] = max(volumes[disk.backing], backing_bytes(disk.size_bytes))
+                size_bytes = copy.sizes.get(disk.number, 0)
+                if copy.room.get(disk.number, 0) > size_bytes and disk.backing in volumes:
+                    volumes[disk.backing], copy.room[disk.number] = backing_bytes(size_bytes), size_bytes
+
+    def _extend(self, spec: ReplicaSpec, number: int, size_bytes: int) -> None:
+        backing = _get_disk(spec, number).backing
+        if lvm_names(backing)[0] or backing not in self._state.section("volumes"):
+            return
+        with self._state.edit("volumes") as volumes:
+            volumes[backing] = max(volumes[backing], backing_bytes(size_bytes))
+        with _link(spec).edit() as resource:
+            room = resource.copies[spec.node].room
+            room[number] = max(room[number], size_bytes)
+
+
+def _get_disk(spec: ReplicaSpec, number: int) -> ReplicaDisk:
+    disk = next((disk for disk in spec.disks if disk.number == number), None)
+    if disk is None:
+        raise HostError("replica-missing", f"the DRBD resource {spec.vm} has no volume {number} on this host")
+    return disk
+
+
+def _set_disks(copy: FakeCopy, spec: ReplicaSpec) -> None:
+    """Add and remove disks. Those that a copy has already keep their size."""
+    numbers = {disk.number for disk in spec.disks}
+    added = [disk.number for disk in spec.disks if disk.is_spare and disk.number not in copy.sizes]
+    copy.new_disks = [number for number in (*copy.new_disks, *added) if number in numbers]
+    copy.sizes = {disk.number: copy.sizes.get(disk.number, disk.size_bytes) for disk in spec.disks}
+    copy.room = {disk.number: copy.room.get(disk.number, disk.size_bytes) for disk in spec.disks}
 
 
 def _link(spec: ReplicaSpec) -> ReplicaLink:
@@ -281,7 +347,15 @@ def _observe(spec: ReplicaSpec) -> ObservedReplica | None:
         vm=spec.vm,
         primary=copy.primary,
         disk=copy.disk,
-        size_bytes=copy.size_bytes,
+        disks=tuple(
+            ObservedDisk(
+                number=disk.number,
+                size_bytes=copy.sizes.get(disk.number, 0),
+                is_attached=disk.number in copy.sizes and copy.disk != MISSING,
+                is_spare=disk.is_spare,
+            )
+            for disk in spec.disks
+        ),
         peers=peers,
         fencing=copy.fencing,
         suspended=copy.suspended,
@@ -303,7 +377,7 @@ def _observe_peer(spec: ReplicaSpec, resource: FakeResource, copy: FakeCopy, nod
         node=node,
         connection="connected",
         primary=peer.primary,
-        disk=peer.disk,
+        disk=MISSING if any(not d.is_spare and d.number not in peer.sizes for d in spec.disks) else peer.disk,
         synced_percent=percent,
         out_of_sync_bytes=total_bytes * (100 - percent) // 100,
     )

@@ -34,9 +34,13 @@ class FakeDevices:
         self._domains.update_devices(spec)
 
     async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
-        """See ``Devices``."""
+        """See ``Devices``. The section ``device_sizes`` has what a guest was last told about a replicated disk."""
         await self._state.apply_faults("devices.grow_disk")
         self._domains.require_responding(vm)
+        if disk.path.startswith("/dev/drbd"):
+            with self._state.edit("device_sizes") as sizes:
+                sizes[disk.path] = size_bytes
+            return
         require_visible(self._state, disk.path)
         with self._state.edit("volumes") as volumes:
             volumes[disk.path] = max(volumes[disk.path], size_bytes)

@@ -46,7 +46,9 @@ class LibvirtDevices:
             domain = find_running(connection, vm)
             if domain is None or disk.path not in map(source_path, _devices(domain.XMLDesc(0)).values()):
                 return False
-            if domain.blockInfo(disk.path)[0] < size_bytes:
+            # A block device has the size already, and only this call tells the guest.
+            present_bytes = domain.blockInfo(disk.path)[0]
+            if present_bytes < size_bytes or (present_bytes == size_bytes and Path(disk.path).is_block_device()):
                 domain.blockResize(disk.path, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
             return True
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from tests.simulation.walk.choices import (
     NoChoice,
     can_have_snapshots,
+    has_changeable_disks,
     has_snapshots,
     is_own,
     is_plain,
@@ -68,7 +69,7 @@ def _change_vm(c):
 
 
 def _grow_disk(c):
-    vm = c.suitable_vm(is_plain)
+    vm = c.suitable_vm(has_changeable_disks)
     disk = c.one(*vm.disks)
     return {"vm": vm.name, "number": disk.number, "size_gb": disk.size_gb + c.one(1, 5)}
 
@@ -244,7 +245,7 @@ COMMANDS = {
     "DestroyVm": (2, _of_vm(purge=_EITHER, force=(True, True, False))),
     "AdoptVm": (6, lambda c: {"vm": c.item("ListVms", lambda vm: not vm.ours, foreign=True).id}),
     "ChangeVm": (5, _change_vm),
-    "AddDisk": (3, lambda c: _of_vm(is_plain, size_gb=(1, 5, 500))(c) | c.one({}, {"pool": c.pool()})),
+    "AddDisk": (3, lambda c: _of_vm(has_changeable_disks, size_gb=(1, 5, 500))(c) | c.one({}, {"pool": c.pool()})),
     "GrowDisk": (2, _grow_disk),
     "DetachDisk": (3, _detach_disk),
     "AddInterface": (2, lambda c: _of_vm(is_own)(c) | {"network": c.network()}),
@@ -253,7 +254,7 @@ COMMANDS = {
     "RevertSnapshot": (4, _of_snapshot),
     "DeleteSnapshot": (4, _of_snapshot),
     "CloneVm": (3, _clone_vm),
-    "RebuildVm": (2, lambda c: _of_vm(is_plain, purge=_EITHER)(c) | {"image": c.image(), "confirm": True}),
+    "RebuildVm": (2, lambda c: _of_vm(has_changeable_disks, purge=_EITHER)(c) | {"image": c.image(), "confirm": True}),
     "SetUserData": (1, _of_vm(is_own, user_data=("#cloud-config\npackages: [git]\n",))),
     "ResetNetwork": (1, _of_vm(is_own, snapshot=_EITHER)),
     "AddSshKeys": (1, _of_vm(runs, keys=(_SSH_KEY,))),

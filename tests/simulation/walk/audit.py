@@ -113,6 +113,8 @@ class Audit:
             return  # a user who ends the work of another one keeps their own name
         if request and request.command in _POWER_OFF and event.kind == "vm.migration-failed":
             return  # so does one who ends a migration with --force
+        if event.kind == "vm.task-failed" and event.text.endswith("taken over by its standby node"):
+            return  # and the node or user that takes a VM over
         if event.kind in _BEGINNINGS:
             if (begun_by := self._last_actor.get((event.subject_id, event.kind))) is not request:
                 yield f"{event.kind} names {event.actor} instead of {begun_by.user.name if begun_by else 'a node'}"

@@ -115,9 +115,12 @@ def has_snapshots(choices, vm):
     return bool(choices.snapshots(vm))
 
 
+def has_changeable_disks(choices, vm):
+    return not (vm.adopted or has_snapshots(choices, vm))
+
+
 def is_plain(choices, vm):
-    """Whether its disks can be changed."""
-    return not (vm.adopted or is_replicated(choices, vm) or has_snapshots(choices, vm))
+    return has_changeable_disks(choices, vm) and not is_replicated(choices, vm)
 
 
 def can_have_snapshots(choices, vm):

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.core.parsing.units import GIB
+from girginosvm.hypervisor.fake import replicas as fake_replicas
 from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.migration import FakeMigrations
@@ -118,6 +119,22 @@ class Replicas(FakeReplicas):
         """The resource that has this device; None if it is an ordinary volume."""
         specs = self._state.section("replicas").values()
         return next((spec for spec in specs for disk in spec["disks"] if device == f"/dev/drbd{disk['minor']}"), None)
+
+    async def ensure(self, spec):
+        """Leave the data of a disk that is taken away in its backing volume. A new one with its number is empty."""
+        before = self._state.section("replicas").get(spec.vm, {"disks": ()})["disks"]
+        gone = [disk for disk in before if disk["backing"] not in {each.backing for each in spec.disks}]
+        await super().ensure(spec)
+        with fake_replicas._link(spec).edit() as resource:
+            copy = resource.copies[spec.node]
+            contents = msgspec.json.decode(copy.content or "{}")
+            for disk in gone:
+                self._state.section("contents")[disk["backing"]] = contents.get(f"/dev/drbd{disk['minor']}", "")
+            known = {disk["backing"] for disk in before}
+            new = {f"/dev/drbd{disk.minor}" for disk in spec.disks if before and disk.backing not in known}
+            if new & contents.keys():
+                kept = {device: content for device, content in contents.items() if device not in new}
+                copy.content, copy.flushed = msgspec.json.encode(kept).decode(), None
 
     async def remove(self, vm):
         """Leave the data of each disk in its backing volume."""

@@ -46,6 +46,8 @@ LEFT_OUT = {
     "nodes send it in the walk, but too rarely to require it": {
         "ReportNetwork",
         "ExpireRequest",
+        "ReportDiskChange",
+        "CommitDiskChange",
         "ReportMigrationStep",
         "MoveAfterFailedStart",
         "ReplaceLostCopy",

@@ -97,6 +97,14 @@ WORK = {
     "batch of snapshots": _work(("SnapshotVms", {"vms": ["web"], "name": "all"})),
     "ha prepare": _work(_PREPARE),
     "ha unprepare": _work(_PREPARE, _web("UnprepareVm")),
+    "new replicated disk": _work(
+        _PREPARE, _DISK, needs="big", stage="SELECT 1 FROM disk_change WHERE step = 'attached'"
+    ),
+    "larger replicated disk": _work(_PREPARE, _web("GrowDisk", size_gb=15)),
+    "removal of a replicated disk": _work(
+        _DISK, _PREPARE, _web("DetachDisk", number=1, purge=True), needs="big", stage="SELECT 1 FROM disk_change"
+    ),
+    "replicated rebuild": _work(_PREPARE, _web("RebuildVm", image="other", confirm=True), needs="other h2"),
     "replicated migration": _work(_PREPARE, _web("MigrateVm"), needs="h2", stage=_COPYING),
     "deletion of a replicated VM": _work(_PREPARE, _web("DestroyVm", force=True)),
     "deletion of an image": _work(("RemoveImage", {"image": "cd"})),

@@ -5,6 +5,7 @@ The driver of DRBD runs there, and QEMU reaches the devices by NBD. Everything e
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from ipaddress import IPv4Address
@@ -15,7 +16,7 @@ from msgspec.structs import replace
 from girginosvm.__main__ import main
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
-from girginosvm.hypervisor.libvirt import disk_copy, domain_xml, host, migration
+from girginosvm.hypervisor.libvirt import devices, disk_copy, domain_xml, host, migration
 from tests.support.lab.remote_replicas import RemoteReplicas
 
 # Each node reaches its own emulated host at this address, so that a VM has the same definition on both.
@@ -45,5 +46,6 @@ def set_disk_path(disk: ET.Element, path: str, original=domain_xml.set_disk_path
 if __name__ == "__main__":
     host.DrbdReplicas = lambda _: NodeReplicas(DRBD_ADDRESS)
     domain_xml.set_disk_path = migration.set_disk_path = set_disk_path
+    devices.LibvirtDevices.grow_disk = lambda *_: asyncio.sleep(0)  # NBD has no resize
     disk_copy._used_bytes = lambda *_: 0
     sys.exit(main())

@@ -213,5 +213,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "guest_probe",
             "reprotection",
             "replication-address",
+            "disk-change",
         ],
     ]

@@ -1,12 +1,16 @@
 // Buttons that add, enlarge and remove the disks and network interfaces of a VM.
 import { number, t } from "../../i18n.js";
+import { rowsOf } from "../../store.js";
 import { changeButton, described, vmDialog } from "./vm_dialog.js";
 
 /** A button is an empty text if the user lacks its permission. The tab says why one is disabled. */
 const disabledIf = (isDisabled, button) => button && Object.assign(button, { disabled: Boolean(isDisabled) });
 
-/** Whether a disk is a logical volume, which cannot be enlarged. */
-export const isOnLvm = (disk) => disk.path.startsWith("/dev/") && !disk.path.startsWith("/dev/drbd");
+/** Whether a disk is a logical volume, or is replicated onto such volumes. It cannot be enlarged. */
+export const isOnLvm = (disk) =>
+  disk.path.startsWith("/dev/drbd")
+    ? [...rowsOf("pools").values()].some((pool) => pool.name === disk.pool && pool.kind !== "directory")
+    : disk.path.startsWith("/dev/");
 
 export function addDiskButton(vm) {
   const formOptions = { overrides: { pool: { "x-form": { empty: "disk-add.same-pool" } } } };

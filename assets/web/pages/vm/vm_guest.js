@@ -28,7 +28,6 @@ export const editUserData = (vm) =>
 /** A VM that cannot be rebuilt gets the reason, before its user has filled in the dialog. */
 export function rebuildVm(vm) {
   if (vm.snapshots) return toast(t("blocked.rebuild.snapshots", { name: vm.name }), "attn");
-  if (rowsOf("replicas").has(vm.id)) return toast(t("blocked.rebuild.replicas", { name: vm.name }), "attn");
   const images = [...rowsOf("images").values()].filter((image) => !image.iso && image.state === "ready");
   const names = images.map((image) => image.name).sort();
   const image = { choices: [["", t("rebuild.same-image")], ...names.map((name) => [name, name])] };

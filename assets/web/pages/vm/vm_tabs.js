@@ -232,15 +232,14 @@ export function disksTab(vm, details) {
         fact(t("col.pool"), disk.pool),
         fact(t("col.image"), disk.image, t(disk.full_copy ? "disk.whole" : "disk.overlay")),
       ),
-      // Replicated disks cannot be changed.
-      !rowsOf("replicas").has(vm.id) && !vm.adopted && deviceActions(diskButtons(vm, disk)),
+      !vm.adopted && deviceActions(diskButtons(vm, disk)),
       !vm.adopted && isOnLvm(disk) && h("p", { class: "muted small pad" }, t("blocked.lvm")),
     ),
   );
   if (vm.adopted) return [...disks, adoptedNote()];
   const copies = details.tpm ? h("p", { class: "muted" }, t("tpm.not-replicated")) : replicaSection(vm);
   const add = addDiskButton(vm);
-  if (rowsOf("replicas").has(vm.id)) return [copies, ...disks];
+  if (rowsOf("replicas").has(vm.id)) return [copies, ...disks, add && h("div", {}, add)];
   return [vm.snapshots > 0 && add && snapshotsNote(vm), ...disks, add && h("div", {}, add), copies];
 }
 

@@ -12,15 +12,14 @@ import msgspec
 
 from girginosvm.core.errors import HostError, Problem, as_problem
 from girginosvm.core.texts.messages import Message, message
-from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value, shorten
 from girginosvm.features.context import NodeContext
+from girginosvm.features.image import service as images
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.on_host.report_diff import TRANSIENT_ERRORS
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.tasks import ReportTask, Task, TaskResult, decode_task, task_ended
-from girginosvm.state.reader import Reader
 
 _POLL_S: Final = 0.2
 # How often work is tried that meets transient errors, and a cleanup that meets any.
@@ -58,6 +57,7 @@ class TaskContext:
         self.node = node
         self.vm = vm
         self.steps = steps
+        self.index = state.index  # of the log entry that has started the task
         self._state = state
 
     def commit(self) -> None:
@@ -95,17 +95,7 @@ class TaskContext:
 
     async def wait_for_image(self, image: str) -> None:
         """Wait until this node has an image whose copy was requested. Raises HostError if that fails."""
-
-        def has_image(reader: Reader) -> bool:
-            row = reader.one("SELECT * FROM image_copy WHERE image = ? AND node = ?", (image, self.node.node))
-            if row is None or (row["state"] != "ready" and row["problem"]):
-                reason = row["problem"] if row else phrase("it was deleted")
-                raise HostError(
-                    "image-fetch",
-                    phrase("node {node} cannot get the image: {reason}", node=self.node.node_name, reason=reason),
-                )
-            return bool(row["state"] == "ready")
-
+        has_image = partial(images.has_arrived, image=image, node=self.node.node)
         if not await self.node.read(has_image):
             async with self.beside_guest(message("step.image-awaited", node=self.node.node_name)):
                 await wait_until(partial(self.node.read, has_image))

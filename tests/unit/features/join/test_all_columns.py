@@ -31,7 +31,7 @@ TABLES_LEFT_OUT = {
     "the VM brings only its own copy, which gets the address of its node anew": {
         *("replica_replaced", "replica_incomplete", "replica_diverged", "replica_address", "reprotection_hold"),
     },
-    "a join waits for it, or the disks become retained ones": {"vm_leftover"},
+    "a join waits for it, or the disks become retained ones": {"vm_leftover", "disk_change"},
 }
 # The columns that may differ afterwards; those without a table in each table.
 COLUMNS_THAT_DIFFER = {

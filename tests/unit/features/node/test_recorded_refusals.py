@@ -14,6 +14,7 @@ from girginosvm.features.center.acme_commands import ReportChallengePort, StartA
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.console.requests import RecordConsole
+from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.failback.commands import FailBackAutomatically
 from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHungGuest
@@ -64,6 +65,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportForeign": lambda: ReportUnmanagedVms(node=NODE, domains=()),
     "ExpireRequest": lambda: ExpireRequest(vm="v", node=NODE, generation=1),
     "ReportTask": lambda: ReportTask(vm="v", node=NODE, task=1),
+    "ReportDiskChange": lambda: ReportDiskChange(vm="v", node=NODE, change=1, step="create"),
+    "CommitDiskChange": lambda: CommitDiskChange(vm="v", node=NODE, change=1, is_current=True),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
     "RunSchedule": lambda: RunSchedule(schedule="s", node=NODE),
     "ReportDiskSizes": lambda: ReportDiskSizes(vm="v", node=NODE, sizes=((0, 1),)),

@@ -36,6 +36,7 @@ from tests.support.feature_engine import FACTS, NODE, Engine
 UNNUMBERED = {
     "ReportTask",  # names the log index of its request
     "ReportReplicationAddress",  # is repeated until the database has it
+    "ReportDiskChange",  # names its change and its step
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.host.replica_types import (
+    ObservedDisk,
+    ObservedPeer,
+    ObservedReplica,
+    ReplicaDisk,
+    ReplicaNode,
+    ReplicaSpec,
+)
 from girginosvm.core.parsing.units import KIB
 from girginosvm.hypervisor.drbd.status import describe, parse_status
 
@@ -63,5 +70,6 @@ exists -
 )
 def test_status_describes_resource(output: str, primary: bool, disk: str, peer: ObservedPeer) -> None:
     resources = parse_status(output)
-    expected = ObservedReplica(vm="r0", primary=primary, disk=disk, size_bytes=262100 * KIB, peers=(peer,))
+    disks = (ObservedDisk(number=0, size_bytes=262100 * KIB, is_attached=True, is_spare=False),)
+    expected = ObservedReplica(vm="r0", primary=primary, disk=disk, disks=disks, peers=(peer,))
     assert describe(SPEC, resources["r0"]) == expected

@@ -1,0 +1,47 @@
+"""Changes single volumes of a DRBD resource that is in use, and leaves its connection and its other volumes alone."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ReplicaDisk
+from girginosvm.hypervisor.drbd import backing
+from girginosvm.hypervisor.drbd.status import ResourceStatus
+from girginosvm.hypervisor.process import run, run_checked
+
+
+async def fit(disk: ReplicaDisk, resource: ResourceStatus | None) -> ReplicaDisk:
+    """Return a disk with the size for DRBD's configuration, where 0 means that there is none.
+
+    A host can fail in the middle of an enlargement, and its database can be old. DRBD attaches no volume with a size
+    that does not fit into it, or that is below its last one.
+    """
+    if resource is not None and resource.is_attached(disk.number):
+        # A secondary cannot rely on its present size, since the primary may enlarge the disk at any moment.
+        present_bytes, is_primary = resource.size_bytes(disk.number), resource.resource.get("role") == "Primary"
+        size_bytes = present_bytes if is_primary and present_bytes else max(disk.size_bytes, present_bytes)
+        return msgspec.structs.replace(disk, size_bytes=size_bytes)
+    device = await backing.attach(disk)
+    await backing.find_end(disk)
+    last_bytes, volume_bytes = await asyncio.to_thread(backing.read_sizes, device)
+    if 0 < last_bytes < disk.size_bytes and volume_bytes < backing_bytes(disk.size_bytes):
+        return msgspec.structs.replace(disk, size_bytes=0)
+    return msgspec.structs.replace(disk, size_bytes=max(disk.size_bytes, last_bytes))
+
+
+async def drop(disk: ReplicaDisk, resource: ResourceStatus | None, version: int) -> None:
+    """Take a volume out of its resource. Raises HostError ``replica-in-use`` while a program has it open."""
+    fields, minor = resource.disks.get(disk.number) if resource else None, str(disk.minor)
+    if fields is not None:
+        # In DRBD 8.4 each volume has a role of its own.
+        if fields.get("open") == "yes" or (version < 9 and (await run("drbdsetup", "secondary", minor)).code):
+            raise HostError("replica-in-use", f"a program has /dev/drbd{minor} open")
+        # A primary of DRBD 9 does not give up the last copy of a volume by itself.
+        if (await run("drbdsetup", "detach", minor)).code:
+            await run_checked("drbdsetup", "detach", minor, "--force")
+        await run_checked("drbdsetup", "del-minor", minor)
+    await backing.detach(disk)

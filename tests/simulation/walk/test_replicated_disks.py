@@ -1,0 +1,158 @@
+"""The disks and the ISO image of a replicated VM change. The walk checks markers, volumes and bookings."""
+
+import pytest
+
+from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.test_reprotection import protect_with_third_host, roles
+
+CHANGES = {
+    "AddDisk": {"size_gb": 2},
+    "GrowDisk": {"size_gb": 15},
+    "DetachDisk": {"number": 1},
+    "RebuildVm": {"image": "linux", "confirm": True},
+}
+
+
+async def succeed(run, action, /, **fields):
+    await step(run, action, vm="web", **fields)
+    assert [each.problem for each in run.cluster.list("ListOperations", filter="state=failed")] == []
+
+
+async def prepare(run):
+    await succeed(run, "AddDisk", size_gb=1)
+    await succeed(run, "PrepareVm")
+    await step(run, "ArmHa")
+    await run.do("wait", seconds=10)
+    await step(run, "guests_write")
+
+
+def sizes(run):
+    return [disk.size_gb for disk in run.find_vm("web").disks]
+
+
+def retained(run):
+    return [(run.cluster.node(disk.node).name, disk.size_gb) for disk in run.cluster.list("ListDisks")]
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_changed_disks_survive_a_move_and_the_end_of_the_replication(is_running):
+    async def sequence(run):
+        await prepare(run)
+        if not is_running:
+            await succeed(run, "StopVm", force=True)
+        for command, fields in CHANGES.items():
+            await succeed(run, command, **fields)
+            await step(run, "guests_write")
+        assert sizes(run) == [15, 2]
+        assert retained(run) == [("h1", 1), ("h1", 15)]
+        await succeed(run, "MigrateVm")
+        await succeed(run, "RebuildVm", image="linux", confirm=True, purge=True)
+        await succeed(run, "GrowDisk", number=2, size_gb=3)
+        await succeed(run, "UnprepareVm")
+        assert (run.find_vm("web").node, sizes(run), len(retained(run))) == ("h2", [15, 3], 2)
+
+    run_sequence(sequence)
+
+
+def test_disks_on_lvm_are_added_rebuilt_and_removed_but_not_enlarged():
+    async def sequence(run):
+        await step(run, "AddPool", name="vg", volume_group="vg0")
+        await succeed(run, "MigrateVm", pool="vg")
+        await prepare(run)
+        assert await run.do("GrowDisk", vm="web", size_gb=15) == "disk-unsupported"
+        for command in ("AddDisk", "DetachDisk", "RebuildVm"):
+            await succeed(run, command, **CHANGES[command])
+        assert sizes(run) == [10, 2]
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("command", ["AddDisk", "GrowDisk"])
+def test_change_needs_space_on_the_standby_node(command):
+    async def sequence(run):
+        await prepare(run)
+        await step(run, "CreateVm", name="large", image="linux", node="h2", memory_mb=512, disk_gb=700)
+        assert await run.do(command, vm="web", size_gb=400) == "pool-full"
+        await step(run, "DestroyVm", vm="large", force=True, purge=True)
+        await succeed(run, command, size_gb=400)
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("seconds", [0, *(pytest.param(each, marks=pytest.mark.soak) for each in (0.3, 1, 1.5, 2.5))])
+@pytest.mark.parametrize(
+    ("action", "fields"),
+    [
+        ("DestroyVm", {"vm": "web", "force": True}),
+        ("DestroyVm", {"vm": "web", "force": True, "purge": True}),
+        ("cut_power", {"node": "h2", "seconds": 30}),
+        ("cause_failover", {"vm": "web"}),
+        ("fail_driver", {"node": "h2", "call": 1}),
+    ],
+)
+@pytest.mark.parametrize("command", CHANGES)
+def test_interrupted_change_leaves_nothing_behind(command, action, fields, seconds):
+    async def sequence(run):
+        await prepare(run)
+        assert await run.do(command, vm="web", **CHANGES[command]) == ""
+        await run.do("wait", seconds=seconds + 0.2)
+        await run.do(action, **fields)
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_vm_with_an_iso_image_fails_over(is_first):
+    async def sequence(run):
+        await step(run, "upload_image", node="h1", name="cd", iso=True)
+        if is_first:
+            await succeed(run, "ChangeVm", iso="cd")
+            await succeed(run, "RebootVm", force=True)  # for its drive
+        await prepare(run)
+        if not is_first:
+            await succeed(run, "ChangeVm", iso="cd")
+        await run.do("cause_failover", vm="web")
+        vm = run.find_vm("web")
+        assert (vm.node, vm.state, vm.iso) == ("h2", "running", "cd")
+
+    run_sequence(sequence)
+
+
+def test_iso_image_is_not_inserted_if_the_standby_node_does_not_get_it():
+    async def sequence(run):
+        await step(run, "upload_image", node="h1", name="cd", iso=True)
+        await prepare(run)
+        await run.do("cut_power", node="h2", seconds=0)
+        assert await run.do("ChangeVm", vm="web", iso="cd") == ""
+        await run.do("wait", seconds=30)
+        assert [each.problem.code for each in run.cluster.list("ListOperations", filter="state=failed")] == [
+            "node-unreachable"
+        ]
+        assert not run.find_vm("web").iso
+        assert await run.do("ChangeVm", vm="web", iso="cd") == "node-unheard"
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("command", CHANGES)
+def test_standby_node_that_fails_during_a_change_is_replaced_and_cleans_up_when_it_returns(command):
+    async def sequence(run):
+        await step(run, "upload_image", node="h1", name="cd", iso=True)
+        await succeed(run, "AddDisk", size_gb=1)
+        await succeed(run, "ChangeVm", iso="cd")
+        await succeed(run, "RebootVm", force=True)
+        await protect_with_third_host(run)
+        assert await run.do(command, vm="web", **CHANGES[command]) == ""
+        await run.do("wait", seconds=0.6)
+        await run.do("cut_power", node="h2", seconds=150)
+        assert roles(run)["h3"] == "secondary"
+        for later, fields in (("AddDisk", {"size_gb": 3}), ("RebuildVm", CHANGES["RebuildVm"])):
+            assert await run.do(later, vm="web", **fields) == ""
+            await run.do("wait", seconds=20)
+        assert sizes(run)[-1] == 3
+        await run.settle()
+        await step(run, "wait", seconds=20)
+        await run.do("cause_failover", vm="web")
+        assert (run.find_vm("web").node, run.find_vm("web").state) == ("h3", "running")
+
+    run_sequence(sequence)

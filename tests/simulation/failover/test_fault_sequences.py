@@ -22,7 +22,7 @@ from tests.support.node_records import add_node
 
 FIRST_SEED = int(os.environ.get("FIRST", "1"))
 SEEDS = int(os.environ.get("SEEDS", "30"))
-PROCEDURES = ("failover", "replicated-migration", "migration")
+PROCEDURES = ("failover", pytest.param("fast-failover", marks=pytest.mark.soak), "replicated-migration", "migration")
 
 
 async def create_vm_with_two_interfaces(cluster, *, replicated=True):
@@ -40,9 +40,12 @@ async def interrupt(procedure, fault, step, cluster):
     await cluster.run_for(1)
     cluster.steps.clear()
     cluster.on_step = lambda: len(cluster.steps) == step and FAULTS[fault](cluster)
-    if procedure == "failover":
+    if procedure.endswith("failover"):
         isolate(cluster.first)
-        await cluster.run_for(25)
+        if procedure == "fast-failover":
+            cluster.notice_losses_late(1.5, 1.5)
+            asyncio.get_running_loop().call_later(0.8, cluster.second.accuse, cluster.first)
+        await cluster.run_for(25 if procedure == "failover" else 2)  # the old guest still has its lease then
         if not 0 < step <= len(cluster.steps):  # the fault is for the return of the first node
             cluster.set_cuts(())
     else:

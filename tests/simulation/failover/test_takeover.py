@@ -73,7 +73,8 @@ def test_vms_start_with_one_entry_each_and_get_their_network_after_the_lease(fau
         assert (done[:count], done.count("DecideFailover")) == (["DecideFailover"] * count, count)
         assert ("ReportUnprotected" in done, done.count("replicas.disconnect")) == (False, count)
         assert cluster.value("SELECT sum(wrote_alone) FROM replica_set") == count
-        await cluster.wait_until(lambda: all(cluster.answering(vm) == [cluster.second] for vm in vms), 4)
+        # A delayed request can be granted until the takeover, which was a second ago.
+        await cluster.wait_until(lambda: all(cluster.answering(vm) == [cluster.second] for vm in vms), 5)
         await cluster.run_for(1)
         assert len(cluster.second.state.section("sent")["announce"]) == count
         last = last_decision(cluster)

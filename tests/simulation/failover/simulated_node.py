@@ -94,6 +94,7 @@ class _CheckedNeighbours(FakeNeighbours):
         await super().announce(specs, uplink)
         cluster = self._node.cluster
         for spec in self._state.section("sent")["announce"]:
+            self._node.announced.add(spec["tap"])
             if any(spec["tap"] in cluster.other(self._node).open_taps(vm) for vm in cluster.acknowledged):
                 cluster.violation = cluster.violation or f"the wrong host announces a VM at {cluster.now_s:.2f}"
 
@@ -111,6 +112,7 @@ class SimulatedNode:
         self.frame_filter = FakeFrameFilter(self.state, self)
         self.files = {}  # the counter on each disk that is not replicated, by path
         self.agent = self.guard = self.context = None
+        self.announced = set()  # all taps that it has ever announced
         self.is_on = True
         self.agent_hangs = False
         self.wall_offset_ms = 0

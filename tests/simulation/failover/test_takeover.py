@@ -69,14 +69,14 @@ def test_vms_start_with_one_entry_each_and_get_their_network_after_the_lease(fau
         vms = await fail_host(fault, count, cluster)
         done = steps(cluster, cluster.second)
         assert [cluster.second.open_taps(vm) for vm in vms] == [set()] * count
-        assert not cluster.second.state.section("sent").get("announce")
+        assert not cluster.second.announced
         assert (done[:count], done.count("DecideFailover")) == (["DecideFailover"] * count, count)
         assert ("ReportUnprotected" in done, done.count("replicas.disconnect")) == (False, count)
         assert cluster.value("SELECT sum(wrote_alone) FROM replica_set") == count
         # A delayed request can be granted until the takeover, which was a second ago.
         await cluster.wait_until(lambda: all(cluster.answering(vm) == [cluster.second] for vm in vms), 5)
         await cluster.run_for(1)
-        assert len(cluster.second.state.section("sent")["announce"]) == count
+        assert len(cluster.second.announced) == count
         last = last_decision(cluster)
         assert "" < last.contact_at < last.at < last.promoted_at < last.network_open_at
         assert last.at < last.running_at < last.network_open_at

@@ -25,6 +25,13 @@ def test_scenario_passes_beside_firewalld(scenario):
     packet_scenarios.run(scenario, has_services=True)
 
 
+@pytest.fixture(scope="module")
+def host_that_tracks_bridges():
+    """A host whose kernel has nf_conntrack_bridge, as that of AlmaLinux does."""
+    with KernelHosts(1, memory_mib=1536) as machines:
+        yield machines.hosts[0]
+
+
 @pytest.mark.lab
 @pytest.mark.soak
 @pytest.mark.parametrize(
@@ -34,9 +41,8 @@ def test_scenario_passes_beside_firewalld(scenario):
         *(pytest.param(["--firewalld"], [name], id=f"{name}-firewalld") for name in NAMES),
     ],
 )
-def test_scenarios_pass_with_connection_tracking_of_bridges(options, names):
-    """The kernel has nf_conntrack_bridge, as AlmaLinux does. In an emulated host, firewalld needs minutes."""
-    with KernelHosts(1, memory_mib=1536) as machines:
-        command = ("env", "-C", CHECKOUT, sys.executable, "-m", packet_scenarios.__name__, *options, *names)
-        done = machines.hosts[0].run(*command, timeout=1400)
+def test_scenarios_pass_with_connection_tracking_of_bridges(host_that_tracks_bridges, options, names):
+    """In an emulated host, each scenario beside firewalld takes about a minute."""
+    command = ("env", "-C", CHECKOUT, sys.executable, "-m", packet_scenarios.__name__, *options, *names)
+    done = host_that_tracks_bridges.run(*command, timeout=1400)
     assert done.stdout.split() == names, done.stderr

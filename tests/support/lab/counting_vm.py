@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from datetime import datetime
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -81,17 +80,19 @@ class CountingVm:
 
         return self.cluster.wait_for("/v1/ha/history?limit=1", has_started, "the failover")["items"][0]
 
+    def wait_for_open_network(self) -> Any:
+        """Wait until the interfaces are open after the last failover. Returns its decision."""
+        path = "/v1/ha/history?limit=1"
+        return self.cluster.wait_for(path, lambda reply: reply["items"][0]["network_open_at"], "the network")["items"][
+            0
+        ]
+
 
 def shown_counts(log: str) -> list[int]:
     """The values in the output of the guest."""
     return [int(line, 16) for line in re.findall(r"^([0-9a-fA-F]{8})\n", log, re.MULTILINE)]
 
 
-def stages_s(decision: Any) -> dict[str, float]:
-    """The duration of each stage of a failover."""
-    names = ("until the node is unreachable", "until the decision", "until the disk is writable", "until the VM runs")
-    times = [
-        datetime.fromisoformat(decision[key])
-        for key in ("contact_at", "unreachable_at", "at", "promoted_at", "running_at")
-    ]
-    return {name: (end - start).total_seconds() for name, (start, end) in zip(names, pairwise(times), strict=True)}
+def seconds_after(time: str, start_s: float) -> float:
+    """How long after ``start_s``, in seconds since 1970, a time of the API is."""
+    return datetime.fromisoformat(time).timestamp() - start_s

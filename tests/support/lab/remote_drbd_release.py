@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+import time
 from ipaddress import IPv4Address
+from typing import Any
 from xml.etree import ElementTree as ET
 
 from msgspec.structs import replace
@@ -22,9 +24,18 @@ from tests.support.lab.remote_replicas import RemoteReplicas
 # Each node reaches its own emulated host at this address, so that a VM has the same definition on both.
 DRBD_ADDRESS = "10.79.0.1"
 NUMBER_OFFSET = 10  # h11 has the DRBD of h1
+CALLS_FILE = "drbd-calls"  # below the root: beginning, end and name of each call, for the benchmark
 
 
 class NodeReplicas(RemoteReplicas):
+    async def call(self, method: str, *arguments: Any, **options: bool) -> Any:
+        began = time.time()
+        try:
+            return await super().call(method, *arguments, **options)
+        finally:
+            with open(os.path.join(sys.argv[-1], CALLS_FILE), "a") as calls:  # noqa: ASYNC230 - one short line
+                print(began, time.time(), method, file=calls)
+
     async def ensure(self, spec: ReplicaSpec) -> None:
         disks = tuple(replace(disk, backing=f"/srv/{os.path.basename(disk.backing)}") for disk in spec.disks)
         nodes = tuple(replace(node, address=str(IPv4Address(node.address) + NUMBER_OFFSET)) for node in spec.nodes)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -11,12 +12,13 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DiskSpec, DomainSpec, Firmware, NicSpec, PowerState, SeedSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, Firmware, Limits, NicSpec, PowerState, SeedSpec
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.hypervisor.cloud_init_iso import build_iso, seed_files
 from girginosvm.hypervisor.drivers import WarmStandbys
 from girginosvm.hypervisor.fake.vm_drivers import FakeUsage
 from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
+from girginosvm.hypervisor.firmware.firmware_xml import find_variable_file, has_secure_boot
 from girginosvm.hypervisor.libvirt.firmware import LibvirtFirmwareStates
 from girginosvm.hypervisor.libvirt.running_guests import RunningGuests
 from girginosvm.hypervisor.libvirt.usage import LibvirtUsage
@@ -180,6 +182,24 @@ async def test_vm_starts_cold_after_a_failed_activation(qemu: QemuDriver, fault:
     domain = await qemu.observe(spec.id)
     assert (domain.reason, set(domain.disks)) == ("booted", set(spec.disks))
     assert warm not in qemu.host.qemu_pids(with_warm_standbys=True)
+
+
+@pytest.mark.host
+@pytest.mark.soak
+async def test_options_of_the_vm_are_in_force_after_the_activation(qemu: QemuDriver) -> None:
+    options = {"firmware": Firmware.UEFI, "secure_boot": True, "watchdog": True, "boots_iso": True}
+    spec, standbys = vm_spec(qemu, limits=Limits(disk_iops=500), **options), standbys_of(qemu)
+    spec = replace(spec, iso=str(qemu.folder / f"{spec.id}-iso.qcow2"))
+    qemu.host.run("qemu-img", "create", "-f", "qcow2", spec.iso, "1M")
+    await standbys.ensure(WarmStandbySpec(spec))
+    assert await standbys.activate(WarmStandbySpec(spec))
+    live, defined = (qemu.host.run("virsh", "dumpxml", spec.id, *flags).stdout for flags in ((), ("--inactive",)))
+    assert (has_secure_boot(live), has_secure_boot(defined), (await qemu.observe(spec.id)).watchdog) == (True,) * 3
+    assert find_variable_file(live) == find_variable_file(defined)
+    disks = ET.fromstring(live).iterfind("devices/disk[boot]")
+    order = {disk.find("boot").get("order"): disk.findtext("serial") for disk in disks}
+    assert order == {"1": "iso-boot", "2": "root", "3": "cidata"}
+    assert re.search(r"total_iops_sec *: 500", qemu.host.run("virsh", "blkdeviotune", spec.id, "vdc").stdout)
 
 
 def pci_addresses(definition: str) -> dict[str, object]:

@@ -22,9 +22,9 @@ export const probeOf = (vm) => rowsOf("probes").get(vm.id) ?? NO_PROBE;
 function changeProbe(vm) {
   const before = probeOf(vm);
   const [kind, port = "22"] = before.probe.split(":");
-  const kindInput = selectInput("kind", ["off", "tcp", "agent"], (name) => t(`guest-probe.kind.${name}`), { value: kind });
+  const kindInput = selectInput("kind", ["off", "tcp", "agent"], (name) => t(`hung.kind.${name}`), { value: kind });
   const portInput = textInput("port", { type: "number", value: port, min: 1, max: 65535, required: true });
-  const portField = labelled(t("guest-probe.port"), portInput);
+  const portField = labelled(t("hung.port"), portInput);
   const showPort = (chosen) => (portField.hidden = chosen !== "tcp");
   showPort(kind);
   kindInput.addEventListener("input", (event) => showPort(event.target.value));
@@ -33,30 +33,30 @@ function changeProbe(vm) {
     watchdog: form.has("watchdog"),
   });
   confirm({
-    title: t("guest-probe.change.title", { name: vm.name }),
+    title: t("hung.change.title", { name: vm.name }),
     body: [
-      h("p", {}, t("guest-probe.change.say")),
-      labelled(t("guest-probe.probe"), kindInput),
+      h("p", {}, t("hung.change.say")),
+      labelled(t("hung.probe"), kindInput),
       portField,
-      checkbox(t("guest-probe.watchdog.add"), { name: "watchdog", checked: before.watchdog }),
+      checkbox(t("hung.watchdog.add"), { name: "watchdog", checked: before.watchdog }),
     ],
-    button: t("guest-probe.change.do"),
+    button: t("hung.change.do"),
     equivalent(form) {
       const body = bodyOf(form);
       const line = `girginosvm ha set ${vm.name} --probe ${body.probe} --${body.watchdog ? "" : "no-"}watchdog`;
       return { line, method: "POST", path: path(vm, "ha/priority"), body };
     },
     async action(form) {
-      if (!portField.hidden && !portInput.validity.valid) throw new Error(t("guest-probe.port.range"));
+      if (!portField.hidden && !portInput.validity.valid) throw new Error(t("hung.port.range"));
       await send("POST", path(vm, "ha/priority"), bodyOf(form));
       reloadSoon("probes", 0);
-      toast(t("guest-probe.change.done", { name: vm.name }), "ok");
+      toast(t("hung.change.done", { name: vm.name }), "ok");
     },
   });
 }
 
 async function showScreenshot(vm) {
-  const title = t("guest-probe.screen.title", { name: vm.name });
+  const title = t("hung.screen.title", { name: vm.name });
   const content = await get(path(vm, "ha/screenshot")).then(
     ({ png }) => h("img", { class: "screenshot", src: `data:image/png;base64,${png}`, alt: title }),
     (problem) => h("p", { role: "alert" }, problem.message),
@@ -70,16 +70,16 @@ export function guestProbeSection(vm) {
   if (vm.ours === false) return null;
   const { probe, state, watchdog, resets, reset_at: resetAt, held_until: heldUntil } = probeOf(vm);
   const kind = SHAPES[state] ?? "unknown";
-  const text = t(`guest-probe.state.${state}`);
+  const text = t(`hung.state.${state}`);
   const buttons = [
     heldUntil && writeButton(smallButton(t("ha.unflap"), () => changeFailover(vm, "unflap")), "ha.change"),
-    writeButton(smallButton(t("guest-probe.change"), () => changeProbe(vm)), "ha.change"),
-    resetAt && isAllowed("vm.console") && smallButton(t("guest-probe.screen"), () => showScreenshot(vm)),
+    writeButton(smallButton(t("hung.change"), () => changeProbe(vm)), "ha.change"),
+    resetAt && isAllowed("vm.console") && smallButton(t("hung.screen"), () => showScreenshot(vm)),
   ].filter(Boolean);
   return h(
     "section",
     { class: "section guest-probe" },
-    h("div", { class: "section-head" }, h("h3", {}, t("guest-probe.title"))),
+    h("div", { class: "section-head" }, h("h3", {}, t("hung.title"))),
     state === "off"
       ? h("p", { class: "secondary" }, text)
       : h("div", { class: `status-note ${["attn", "fault"].includes(kind) ? kind : ""}` }, shape(kind), h("p", {}, text)),
@@ -87,10 +87,10 @@ export function guestProbeSection(vm) {
       h(
         "dl",
         { class: "facts" },
-        fact(t("guest-probe.probe"), probe !== "off" && h("span", { class: "mono" }, probe)),
-        fact(t("guest-probe.watchdog"), watchdog && "i6300esb"),
-        fact(t("guest-probe.resets"), resets > 0 && t("failover.last-hour", { n: number(resets) })),
-        fact(t("guest-probe.reset-at"), resetAt && time(resetAt)),
+        fact(t("hung.probe"), probe !== "off" && h("span", { class: "mono" }, probe)),
+        fact(t("hung.watchdog"), watchdog && "i6300esb"),
+        fact(t("hung.resets"), resets > 0 && t("failover.last-hour", { n: number(resets) })),
+        fact(t("hung.reset-at"), resetAt && time(resetAt)),
         fact(t("failover.held-until"), heldUntil && timeOfDay(Date.parse(heldUntil))),
       ),
     buttons.length > 0 && h("div", { class: "btns" }, buttons),

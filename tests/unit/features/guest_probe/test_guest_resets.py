@@ -20,6 +20,7 @@ from girginosvm.features.ha.policy_commands import EndHold
 from girginosvm.features.ha.queries import ListFlaps
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.on_host.load_desired import desired_vm
@@ -31,6 +32,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.member_records import FIRST, SECOND
+from tests.support.node_records import add_node
 from tests.support.replica_records import create_members, replicate, report_vm, run_vm
 
 ADMIN = Actor("local", "root", "root", Role.ADMIN)
@@ -185,6 +187,25 @@ async def test_deleted_vm_leaves_no_rows_and_no_screenshot(node: Node) -> None:
     await run_round(node.reconciler)
     assert node.engine.rows("SELECT vm FROM guest_probe UNION SELECT vm FROM guest_reset") == []
     assert list(node.context.settings.path("screenshots").iterdir()) == []
+
+
+async def test_clone_has_the_probe_and_the_watchdog_but_not_the_hold(node: Node) -> None:
+    for _ in range(3):
+        await node.hang_once()
+    report_vm(node.engine, node.vm)
+    node.engine.run(ChangeHaSettings(vm=node.vm, watchdog=True))
+    report_vm(node.engine, node.vm)
+    add_node(node.engine, FIRST)  # a recent report
+    node.engine.run(CloneVm(vm=node.vm, name="copy"))
+    original, clone = ListGuestProbes().fetch(node.engine.reader).items
+    assert original.held_until
+    assert (clone.probe, clone.watchdog, clone.state, clone.resets, clone.held_until) == (
+        "tcp:22",
+        True,
+        "waiting",
+        0,
+        "",
+    )
 
 
 async def test_running_guest_gets_the_watchdog_at_its_next_start(node: Node) -> None:

@@ -77,6 +77,9 @@ def _cancel(tx: Tx, row: Operation) -> bool:
 
 
 def _hint(row: Operation) -> Message:
+    if row.subject_id.endswith(" copy"):
+        command = f"girginosvm ha prepare {row.subject_name} --target NODE"
+        return phrase("another request ends it: {command}", command=command)
     if row.resource != "batch" and row.kind in _OTHER_COMMANDS:
         return phrase(
             "another request ends it: {command}", command=_OTHER_COMMANDS[row.kind].format(name=row.subject_name)

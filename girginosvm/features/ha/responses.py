@@ -117,7 +117,8 @@ class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The settings, and how many VMs are protected now. Stopped VMs do not count as unprotected.
 
     Within ``window_s``: the ``failovers``, the VMs whose failover was prevented (``vms_not_started``), and the longest
-    time from the last contact with a host until its VM ran again.
+    time from the last contact with a host until its VM ran again. ``replace_after_s``: how long a standby node may be
+    unreachable until its copies are replaced; 0: for ever.
     """
 
     armed: bool
@@ -134,3 +135,4 @@ class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
     flap_threshold: int
     flap_cooldown_s: int
     max_nodes_per_min: int
+    replace_after_s: int = 0

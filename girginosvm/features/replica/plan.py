@@ -296,15 +296,27 @@ def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: Lo
 
     The order of the two nodes does not matter: DRBD refuses a copy that lacks writes until the other one is attached.
     """
-    would_lose_peer = observed.is_connected and observed.peers[0].node not in {node.id for node in desired.spec.nodes}
-    if would_lose_peer and observed.primary and observed.disk != "up-to-date" and not desired.is_forced:
-        return ()  # the replaced copy has the only current data, and the next report brings it back
+    if observed.is_connected and _must_keep_connection(desired, observed, state):
+        return ()
     if observed.disk != "missing":
         return (Ensure(),) if state.applied != desired.spec else ()
     if desired.is_forced and not observed.is_usable:
         return (TakeDown(), Ensure())
     is_requested = desired.attempt != state.applied_attempt and desired.attach_requested is not False
     return (Ensure(),) if is_requested or not observed.has_failed or state.failure is Failure.WAS_FULL else ()
+
+
+def _must_keep_connection(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> bool:
+    """Return whether a change would cut the primary off from the only current copy. The log may not know that yet.
+
+    If that copy was replaced, the next report restores it. A new address waits for the repair of the primary's disk.
+    """
+    peer = observed.peers[0]
+    if observed.primary:
+        is_replaced = peer.node not in {node.id for node in desired.spec.nodes}
+        return is_replaced and observed.disk != "up-to-date" and not desired.is_forced
+    has_new_address = state.applied is not None and state.applied.nodes != desired.spec.nodes
+    return has_new_address and observed.disk == "up-to-date" and peer.primary and peer.disk != "up-to-date"
 
 
 def _plan_protection(

@@ -43,10 +43,15 @@ def is_reported(db: Database, vm: str, node: str) -> bool:
 
 
 def restorable_node(db: Database, vm: str) -> str:
-    """Return the node whose replaced copy was complete and is still kept, or an empty text."""
+    """Return the node whose replaced copy was complete and is still kept, or an empty text.
+
+    Once the VM has moved to the new copy, the two have the same number in DRBD, and cannot be a pair.
+    """
     sql = (
         "SELECT node FROM replica_replaced JOIN replica USING (vm, node) WHERE vm = ? AND waits AND created "
-        "AND node NOT IN (SELECT node FROM replica_incomplete WHERE vm = replica.vm) ORDER BY node"
+        "AND node NOT IN (SELECT node FROM replica_incomplete WHERE vm = replica.vm) "
+        "AND number NOT IN (SELECT own.number FROM replica own JOIN vm v ON v.id = own.vm AND v.node = own.node "
+        "WHERE own.vm = replica.vm) ORDER BY node"
     )
     return db.value(sql, (vm,)) or ""
 

@@ -15,7 +15,8 @@ def _no_report(reconciler: object, reader: Reader) -> ReportReplicationAddress |
 
 
 class ReplicationAddressReconciler:
-    """An address that the host does not have is not reported, so a typing error disconnects no copy."""
+    """Only an address that the host has is reported. So a typing error disconnects no copy, and the copies of a host
+    that has lost the card go back to the other network: DRBD would not come up with that address."""
 
     name = "replication-address"
     watched_tables = ("node", "vm_migration")
@@ -34,7 +35,8 @@ class ReplicationAddressReconciler:
     def _next_report(self, reader: Reader) -> ReportReplicationAddress | None:
         node, wanted = self._context.node, self._context.settings.replication_address
         stored = address_of(reader, node)
-        address = wanted if wanted in ("", *nodes.addresses(reader, node)) else stored
+        present = ("", *nodes.addresses(reader, node))
+        address = next(each for each in (wanted, stored, "") if each in present)
         if address == stored and not vms_to_reconnect(reader, node, address):
             return None
         return ReportReplicationAddress(node=node, address=address)

@@ -101,6 +101,10 @@ async def attach_failed_copies(run):
     for copy in copies:  # its problem names this command, and no other copy can return
         if "--force" in copy.problem and [each.vm_id for each in copies].count(copy.vm_id) == 1:
             await run.do("RecoverReplicas", vm=copy.vm, force=True)
+        # A replaced copy stays until there is a new one, whose node may have been removed.
+        is_alone = not any(each.vm_id == copy.vm_id and each.role == "secondary" for each in copies)
+        if copy.role == "replaced" and is_alone and await run.do("PrepareVm", vm=copy.vm):
+            await run.do("UnprepareVm", vm=copy.vm)
 
 
 async def unmount_pool(run, node, pool, seconds):

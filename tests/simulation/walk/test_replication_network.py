@@ -48,7 +48,8 @@ def test_copies_and_leases_use_the_network_when_both_nodes_have_an_address_there
         assert lease.paths == (("192.0.2.1:1995", "192.0.2.2:1995"), ("10.20.0.1:1995", "10.20.0.2:1995"))
         assert {node.name: node.replication_address for node in run.cluster.list("ListNodes")} == ADDRESSES
 
-        await set_address(run, "h1", "")
+        run.cluster.node("h1").host.state.section("facts").clear()  # its card is gone
+        await run.do("wait", seconds=80)
         assert (drbd_addresses(run), protection_events(run)[-1]) == ({"192.0.2.1", "192.0.2.2"}, "vm.protected")
 
     run_sequence(sequence)
@@ -56,7 +57,7 @@ def test_copies_and_leases_use_the_network_when_both_nodes_have_an_address_there
 
 def test_vm_that_depends_on_its_other_copy_keeps_its_connection_until_it_has_caught_up():
     async def sequence(run):
-        await protect(run)
+        await step(run, "PrepareVm", vm="web")  # with failover on, the VM would migrate
         await run.do("break_disks", node="h1")
         for name, address in ADDRESSES.items():
             await set_address(run, name, address)

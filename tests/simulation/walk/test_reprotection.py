@@ -1,8 +1,13 @@
 """A replicated VM gets a new copy on a third node. The markers show that no write is lost on the way."""
 
+import random
+
 import pytest
 
+from tests.simulation.walk.run import Run
 from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.walk import Walk
+from tests.simulation.walk.world import simulate
 
 
 async def protect_with_third_host(run, replace_after="1m"):
@@ -101,8 +106,8 @@ def test_replacement_is_taken_back_if_the_own_copy_has_failed_unreported(agent_i
         assert run.find_vm("web").state == "running"
         for node in run.cluster.nodes:
             node.start()
-        await run.do("wait", seconds=5)
-        assert await run.do("PrepareVm", vm="web", target="h3") == "replica-needed"
+        await step(run, "wait", seconds=5)
+        assert roles(run).keys() == {"h1", "h2"}
 
     run_sequence(sequence)
 
@@ -166,3 +171,38 @@ def test_copy_that_a_user_has_taken_a_vm_from_is_retained():
         assert [disk.node for disk in run.cluster.list("ListDisks")] == ["h1"]
 
     run_sequence(sequence)
+
+
+class ReplacingWalk(Walk):
+    """Each step begins with a new copy of a replicated VM, whose resync may last until the end of the step."""
+
+    async def _act(self):
+        run, chance = self.run, random.Random(f"{self.run.world.seed} {self.run.world.now_s}")
+        copies = [copy for copy in run.cluster.list("ListReplicas") if run.find_vm(copy.vm_id)]
+        if not copies:
+            await self._try("PrepareVm")
+            return
+        copy = chance.choice(copies)
+        with run.world.links[copy.vm_id].edit() as resource:
+            resource.sync_percent = chance.choice((40, 100))
+        used = {each.node for each in copies if each.vm_id == copy.vm_id}
+        for node in (node for node in run.cluster.nodes if node.name not in used):
+            await run.do("PrepareVm", vm=copy.vm, target=node.name)
+        await run.do("wait", seconds=chance.choice((0, 0.1, 3)))
+        await super()._act()
+        with run.world.links[copy.vm_id].edit() as resource:
+            resource.sync_percent = 100
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 21))])
+def test_random_commands_and_faults_during_replacements_lose_no_write(seed):
+    async def scenario(world):
+        run = await Run.start(world)
+        await step(run, "upload_image", node="h1", name="linux")
+        await step(run, "CreateVm", name="web", image="linux", node="h1", memory_mb=1024, disk_gb=10)
+        await protect_with_third_host(run)
+        walk = ReplacingWalk(run)
+        for _ in range(10):
+            await walk._step()
+
+    simulate(scenario, seed)

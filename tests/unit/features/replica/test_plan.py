@@ -27,6 +27,7 @@ from girginosvm.features.replica.plan import (
     SetFencing,
     SetLease,
     SkipFirstSync,
+    TakeDown,
     plan,
 )
 
@@ -221,3 +222,27 @@ def test_removal_opens_first_unless_an_old_guest_may_be_left() -> None:
     assert takeover_steps(is_removed=True, has_vm=False) == (SetLease("none"), Remove())
     assert takeover_steps(is_removed=True, has_vm=False, primary=True) == (Remove(),)
     assert takeover_steps(until_ms=NOW_MS + 1, is_removed=True, primary=True) == ()
+
+
+def with_peer(node: ReplicaNode) -> ReplicaSpec:
+    return msgspec.structs.replace(SPEC, nodes=(SPEC.nodes[0], node))
+
+
+@pytest.mark.parametrize(("is_restorable", "step"), [(True, TakeDown()), (False, Remove())])
+def test_replaced_copy_stays_up_while_it_is_connected(is_restorable: bool, step: Any) -> None:
+    replaced = {"has_vm": False, "is_removed": True, "is_replaced": True, "is_restorable": is_restorable}
+    assert steps(**replaced) == ()
+    assert steps(ObservedPeer(node="n2", connection="connecting"), **replaced) == (step,)
+
+
+def test_primary_leaves_a_replaced_copy_only_while_its_own_is_up_to_date() -> None:
+    spec = with_peer(ReplicaNode("n3", 1, "192.0.2.3"))
+    assert steps(primary=True, spec=spec) == (Ensure(),)
+    assert steps(primary=True, spec=spec, disk="inconsistent") == ()
+    assert steps(primary=True, spec=spec, disk="missing", attempt=1) == ()
+
+
+@pytest.mark.parametrize(("disk", "expected"), [("up-to-date", (Ensure(),)), ("missing", ())])
+def test_secondary_keeps_its_address_while_the_primary_depends_on_it(disk: str, expected: Any) -> None:
+    peer = ObservedPeer(node="n2", connection="connected", primary=True, disk=disk)
+    assert steps(peer, has_vm=False, spec=with_peer(ReplicaNode("n2", 1, "10.20.0.2"))) == expected

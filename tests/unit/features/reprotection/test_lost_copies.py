@@ -5,7 +5,7 @@ import pytest
 from girginosvm.core.errors import Problem
 from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica
 from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa
-from girginosvm.features.ha.queries import all_protections
+from girginosvm.features.ha.queries import SummarizeHa, all_protections
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.node.commands import BeginMaintenance, CordonNode, ReportNode, ReportReachability
 from girginosvm.features.replica.protection import ReportProtected
@@ -89,6 +89,12 @@ def test_nothing_is_replaced(engine, vm, command):
 def test_time_outside_the_limits_is_refused(text):
     with pytest.raises(Problem, match="from 1m to 30d"):
         ArmHa(replace_after=text).validate()
+
+
+def test_summary_has_the_time(engine, vm):
+    engine.run(ArmHa(replace_after="1h30m"))
+    engine.run(ArmHa())
+    assert SummarizeHa().fetch(engine.reader).replace_after_s == 5400
 
 
 def test_only_current_copy_is_not_replaced(engine, vm):

@@ -36,7 +36,7 @@ async def attach(disk: ReplicaDisk) -> str:
     if existing:
         return existing
     try:
-        restore_end(disk.backing)
+        restore_end(disk.backing, _unchecked_bytes(disk))
         if not has_metadata(disk.backing):
             _extend(disk)
     except OSError as error:
@@ -74,7 +74,7 @@ async def find_end(disk: ReplicaDisk) -> None:
         return
     try:
         size_bytes = os.stat(disk.backing).st_size
-        restore_end(disk.backing)
+        restore_end(disk.backing, _unchecked_bytes(disk))
         is_restored = os.stat(disk.backing).st_size != size_bytes
     except OSError as error:
         raise disk_error("volume-failed", disk.backing, error) from error
@@ -113,10 +113,16 @@ def _extend(disk: ReplicaDisk) -> None:
         os.truncate(disk.backing, backing_bytes(disk.size_bytes))
 
 
-def restore_end(path: str) -> None:
+def _unchecked_bytes(disk: ReplicaDisk) -> int:
+    """A new disk may have an image, which can end like metadata: for example one made of a retained copy."""
+    return disk.size_bytes if disk.is_spare else 0
+
+
+def restore_end(path: str, after_bytes: int = 0) -> None:
     """Undo an extension after which DRBD could not move its metadata to the new end, because the host went down.
 
-    Otherwise DRBD would not find the metadata, and the volume would look new.
+    Otherwise DRBD would not find the metadata, and the volume would look new. What ends within ``after_bytes`` is not
+    taken for metadata.
     """
     with open(path, "r+b") as file:
         size_bytes, data_end = file.seek(0, os.SEEK_END), 0
@@ -126,7 +132,7 @@ def restore_end(path: str) -> None:
             except OSError:  # ENXIO: there is no more data
                 break
             data_end = hole
-        if not _SUPERBLOCK_BYTES <= data_end < size_bytes:
+        if not max(_SUPERBLOCK_BYTES, after_bytes + 1) <= data_end < size_bytes:
             return
         file.seek(data_end - _SUPERBLOCK_BYTES + _MAGIC_OFFSET)
         if file.read(len(_MAGIC)) == _MAGIC:

@@ -134,7 +134,9 @@ def test_iso_image_is_not_inserted_if_the_standby_node_does_not_get_it():
     run_sequence(sequence)
 
 
-@pytest.mark.parametrize("command", CHANGES)
+@pytest.mark.parametrize(
+    "command", [pytest.param(each, marks=() if each == "AddDisk" else pytest.mark.soak) for each in CHANGES]
+)
 def test_standby_node_that_fails_during_a_change_is_replaced_and_cleans_up_when_it_returns(command):
     async def sequence(run):
         await step(run, "upload_image", node="h1", name="cd", iso=True)

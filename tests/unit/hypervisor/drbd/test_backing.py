@@ -29,3 +29,13 @@ def test_file_without_metadata_keeps_its_size(tmp_path: Path) -> None:
         backing.restore_end(str(volume))
         assert volume.stat().st_size == 4 * MIB
         assert not backing.has_metadata(str(volume))
+
+
+def test_new_disk_whose_image_ends_like_metadata_keeps_its_size(tmp_path: Path) -> None:
+    volume = tmp_path / "0.raw"
+    volume.write_bytes(bytes(4 * MIB - 4096) + b"\1" * 60 + b"\x83\x74\x02\x6b" + b"\0" * 4032)
+    with volume.open("r+b") as file:
+        file.truncate(8 * MIB)
+    backing.restore_end(str(volume), after_bytes=4 * MIB)
+    assert volume.stat().st_size == 8 * MIB
+    assert backing.read_sizes(str(volume)) == (0, 8 * MIB)

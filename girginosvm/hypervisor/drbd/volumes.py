@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import glob
+import os
 
 import msgspec
 
@@ -37,11 +40,22 @@ async def drop(disk: ReplicaDisk, resource: ResourceStatus | None, version: int)
     """Take a volume out of its resource. Raises HostError ``replica-in-use`` while a program has it open."""
     fields, minor = resource.disks.get(disk.number) if resource else None, str(disk.minor)
     if fields is not None:
-        # In DRBD 8.4 each volume has a role of its own.
-        if fields.get("open") == "yes" or (version < 9 and (await run("drbdsetup", "secondary", minor)).code):
+        if version < 9:  # each volume has a role of its own
+            is_open = bool((await run("drbdsetup", "secondary", minor)).code)
+        else:  # it would delete a device that is open, and only newer programs show that
+            is_open = fields.get("open") == "yes" or await asyncio.to_thread(_is_open, f"/dev/drbd{minor}")
+        if is_open:
             raise HostError("replica-in-use", f"a program has /dev/drbd{minor} open")
         # A primary of DRBD 9 does not give up the last copy of a volume by itself.
         if (await run("drbdsetup", "detach", minor)).code:
             await run_checked("drbdsetup", "detach", minor, "--force")
         await run_checked("drbdsetup", "del-minor", minor)
     await backing.detach(disk)
+
+
+def _is_open(device: str) -> bool:
+    for link in glob.iglob("/proc/[0-9]*/fd/*"):
+        with contextlib.suppress(OSError):  # it was closed meanwhile
+            if os.readlink(link) == device:
+                return True
+    return False

@@ -1,10 +1,9 @@
 // Automatic failover: whether it is on, which VMs it protects, and how long it takes.
 import { cluster, members, quorumProblem, watchCluster } from "./cluster_state.js";
-import { duration, t, translateMessage } from "./i18n.js";
+import { number, t, translateMessage } from "./i18n.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "./store.js";
 
 const MIN_NODES = 3;
-const START_S = 2; // as in `ha drill`, until a failover of the VM has been measured
 const RELOAD_MS = 30_000;
 // Those that need a person come first.
 const ORDER = ["degraded", "held", "unprotected", "failover-paused", "unknown", "protected", "stopped"];
@@ -43,19 +42,22 @@ export const wouldRestart = (vm) =>
 /** The warning about a VM with this code; undefined if there is none. */
 export const warningOf = (vm, code) => protectionOf(vm)?.warnings?.find((warning) => warning.code === code);
 
-/** Seconds from the failure of its host until a VM is started, without the boot of its guest. */
-export function expectedSeconds(vm) {
-  const last = [...rowsOf("decisions").values()].find((decision) => decision.vm_id === vm.id && decision.running_at);
-  const start = last ? Math.ceil((Date.parse(last.running_at) - Date.parse(last.at)) / 1000) : START_S;
-  return failoverPolicy().stale_after_s + start;
-}
+/** Milliseconds as "1.5 s". */
+export const secondsText = (ms) => t("unit.s", { n: number(ms / 1000, 1) });
+
+/** Where and when a VM would restart, from its protection or its outcome in a drill. `isShort`: for a table. */
+export const restartText = (row, { isShort = false } = {}) =>
+  t(isShort ? "protection.time" : "protection.restarts", {
+    standby: row.standby,
+    time: secondsText(row.starts_after_ms),
+    network: secondsText(row.network_after_ms),
+  });
 
 /** Where and when a VM would restart, or all reasons why it would not. `isShort`: for a table. */
 export function protectionText(vm, { isShort = false } = {}) {
   if (protectionState(vm) === "unknown" || !failoverPolicy()) return t("protection.unknown");
-  const { standby, messages, detail } = protectionOf(vm);
-  if (wouldRestart(vm))
-    return t(isShort ? "protection.time" : "protection.restarts", { standby, time: duration(expectedSeconds(vm)) });
+  const { messages, detail } = protectionOf(vm);
+  if (wouldRestart(vm)) return restartText(protectionOf(vm), { isShort });
   const texts = messages.map(translateMessage);
   const reasons = texts.includes(null) ? detail : texts.join("; ");
   return isShort ? reasons : t("protection.reasons", { reasons });

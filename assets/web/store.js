@@ -25,6 +25,8 @@ const LISTS = {
   failover: ["/v1/ha/summary"],
   protections: ["/v1/ha/vms", { sort: "vm" }],
   probes: ["/v1/ha/probes", { sort: "vm" }],
+  outages: ["/v1/ha/outages"],
+  reserves: ["/v1/ha/reserve"],
   decisions: ["/v1/ha/history", { sort: "-id", limit: String(NEWEST_ROWS) }],
   plans: ["/v1/plans", { sort: "vcpu" }, withIds((plan) => plan.name)],
   numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
@@ -34,7 +36,7 @@ const LISTS = {
   events: ["/v1/events", { sort: "-index", limit: String(NEWEST_ROWS) }],
 };
 // These answer with one object. It becomes the row `cluster`.
-const SINGLE_ROWS = ["failover"];
+const SINGLE_ROWS = ["failover", "outages"];
 // These answer with all their items, and take no query.
 const UNPAGED = ["numa"];
 // Database tables, and the lists that depend on them.
@@ -54,8 +56,14 @@ const LISTS_BY_TABLE = {
   vm_uefi: ["protections"],
   node_capability: ["numa"],
   node_away: ["nodes", "probes", "protections"],
-  node_cordon: ["nodes"],
-  node_domain: ["nodes"],
+  node_cordon: ["nodes", "protections"],
+  node_domain: ["nodes", "protections", "reserves"],
+  node_load: ["reserves"],
+  node_reserve: ["nodes", "reserves"],
+  reserve_policy: ["nodes", "protections", "reserves"],
+  member_vote: ["protections"],
+  network_gap: ["failover", "protections"],
+  liveness_policy: ["failover", "protections"],
   member: ["nodes", "protections"],
   member_gone: ["nodes", "vms"],
   image: ["images"],
@@ -239,6 +247,7 @@ function handleChange({ index = 0, tables = [], events = [] }) {
   stream.index = Math.max(stream.index, index);
   const names = new Set(tables.flatMap((table) => LISTS_BY_TABLE[table] ?? []));
   if (events.length) names.add("events");
+  if (names.has("protections")) names.add("outages");
   const vmIds = new Set(
     events.filter((event) => event.noun === "vm" && event.subject_id).map((event) => event.subject_id),
   );

@@ -44,7 +44,7 @@ def worst_outage_notes(client: Client) -> list[str]:
         for item in worst
         if item
     ]
-    return [*notes, f"Warning: {outages['detail']}."] if outages["detail"] else notes
+    return [*notes, *(f"Warning: {text}." for text in outages["warning_texts"][:_MAX_NAMES])]
 
 
 def quorum_warning(node: str, client: Client) -> str:

@@ -61,9 +61,10 @@ def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page:
     line(page, ON_N2).click()
     expect(page.locator(".failover")).to_contain_text("n1 lacks 2 GiB of memory")
     expect(page.locator(".failover button, .failover-header button")).to_have_count(0)
-    page.get_by_role("link", name="If a host fails").click()
-    expect(page.locator("[data-node=n3]")).to_contain_text("1 VM · Would restart on n1 about 22 s after a failure.")
-    expect(page.locator("[data-node=n2]")).to_contain_text("1 VM · Would not restart: n1 lacks 2 GiB")
+    page.goto(f"{daemon.url}#/replicas/{ON_N3}")
+    expect(page.locator(".failover")).to_contain_text(
+        "on n1 about 1.5 s after a failure, and get its network after 6 s"
+    )
     daemon.cut(True)
     try:
         expect(page.locator(".counts")).to_have_text("The current protection is not known.")

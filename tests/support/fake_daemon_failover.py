@@ -8,8 +8,10 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.drill.responses import OutageDrill, Outages
 from girginosvm.features.ha.responses import HaSummary, Protection, RecordedDecision
 from girginosvm.features.replica.failover_policy import Policy
+from girginosvm.features.reserve.queries import NodeReserve
 from girginosvm.features.timestamps import rfc3339
 from tests.support.fake_daemon_members import NOW, FakeCluster
 
@@ -26,6 +28,8 @@ def protection_row(vm: dict[str, Any], standby: str, state: str, *reasons: Messa
         state=state,
         detail="; ".join(reason.text for reason in reasons),
         messages=list(reasons),
+        starts_after_ms=None if reasons else 1500,
+        network_after_ms=None if reasons else 6000,
         priority=0,
         failovers=3 if state == "held" else 0,
         held_until=NOW if state == "held" else "",
@@ -45,21 +49,29 @@ def decision_row(number: int, vm: dict[str, Any], action: str, reason: Message, 
 
 
 class FakeFailover:
-    """The switch of the cluster. Tests change the rows ``protections`` and ``decisions``."""
+    """The switch of the cluster. Tests change the rows ``protections`` and ``decisions``, and set ``drills`` (the
+    worst first), ``reserves`` and ``warnings``."""
 
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
         self.armed = False
         self.switched_by = ""
+        self.drills: list[OutageDrill] = []
+        self.reserves: list[NodeReserve] = []
+        self.warnings: list[Message] = []
 
     def add_routes(self, router: web.UrlDispatcher) -> None:
         router.add_get("/v1/ha/summary", self.show_summary)
         router.add_get("/v1/ha/{kind:vms|history|probes}", self.list_rows)
+        router.add_get("/v1/ha/outages", self.list_outages)
+        router.add_get("/v1/ha/drill", self.run_drill)
+        router.add_get("/v1/ha/reserve", self.list_reserves)
+        router.add_post("/v1/ha/reserve", self.change_vm)
         router.add_post("/v1/ha/{verb:arm|disarm}", self.switch)
         router.add_post("/v1/vms/{id}/ha/{verb:pause|resume|unflap|priority}", self.change_vm)
 
     async def show_summary(self, _: web.Request) -> web.Response:
-        policy = msgspec.structs.asdict(Policy(armed=self.armed))
+        policy = msgspec.structs.asdict(Policy(armed=self.armed)) | {"dead_after_ms": 800, "lease_wait_ms": 6000}
         switched_at = NOW if self.switched_by else ""
         summary = HaSummary(switched_at=switched_at, switched_by=self.switched_by, window_s=86_400, **policy)
         return web.json_response(msgspec.to_builtins(summary))
@@ -74,6 +86,17 @@ class FakeFailover:
         end = start + int(request.query.get("limit", 50))
         following = str(end) if end < len(items) else ""
         return web.json_response({"items": items[start:end], "next": following, "applied_index": self.cluster.index})
+
+    async def list_outages(self, _: web.Request) -> web.Response:
+        outages = Outages(list(self.drills), self.warnings, [warning.text for warning in self.warnings])
+        return web.json_response(msgspec.to_builtins(outages))
+
+    async def run_drill(self, request: web.Request) -> web.Response:
+        drill = next(drill for drill in self.drills if request.query.get(drill.kind) == drill.name)
+        return web.json_response(msgspec.to_builtins(drill))
+
+    async def list_reserves(self, _: web.Request) -> web.Response:
+        return web.json_response(msgspec.to_builtins({"items": self.reserves, "next": ""}))
 
     async def switch(self, request: web.Request) -> web.Response:
         self.armed, self.switched_by = request.match_info["verb"] == "arm", "operator"

@@ -31,14 +31,19 @@ export function memoryUse(nodes) {
 export function memoryCapacity(nodes) {
   const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
   const [provisioned, total, reserved] = ["memory_used_mb", "memory_mb", "memory_reserve_mb"].map(sum);
-  const inUse = memoryInUse(nodes);
+  const [inUse, failover] = [memoryInUse(nodes), sum("memory_failover_mb")];
+  const note = t(failover ? "node.memory.failover" : "node.memory", {
+    free: mebibytes(Math.max(0, total - reserved - failover - provisioned)),
+    kept: mebibytes(reserved),
+    failover: mebibytes(failover),
+  });
   return [
     capacity(
       t("col.provisioned"),
       mebibytes(provisioned),
       mebibytes(total),
-      capacityBar(provisioned, total, 1 - reserved / total, t("col.provisioned")),
-      t("node.memory", { free: mebibytes(Math.max(0, total - reserved - provisioned)), kept: mebibytes(reserved) }),
+      capacityBar(provisioned, total, 1 - (reserved + failover) / total, t("col.provisioned")),
+      note,
     ),
     inUse !== null &&
       capacity(

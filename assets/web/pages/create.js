@@ -23,7 +23,8 @@ const boldText = (text) => h("b", {}, text);
 let placement = null;
 
 function bestNode() {
-  const free = (node) => node.memory_mb - (node.memory_reserve_mb ?? 0) - node.memory_used_mb;
+  const free = (node) =>
+    node.memory_mb - (node.memory_reserve_mb ?? 0) - (node.memory_failover_mb ?? 0) - node.memory_used_mb;
   const node =
     (placement?.node && findByName("nodes", placement.node)) ||
     [...rowsOf("nodes").values()].sort((a, b) => free(b) - free(a))[0];

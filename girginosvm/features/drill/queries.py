@@ -123,4 +123,4 @@ class ListOutages(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Outages:
         items = [outage for outage, _ in _predict(reader, _all_failures(reader))]
         warnings = _reserve_warnings(reader)
-        return Outages(items, warnings, "; ".join(warning.text for warning in warnings))
+        return Outages(items, warnings, [warning.text for warning in warnings])

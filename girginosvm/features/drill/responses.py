@@ -52,8 +52,8 @@ class OutageDrill(Outage, frozen=True, kw_only=True):
 
 
 class Outages(msgspec.Struct, frozen=True):
-    """The failure of each node and of each failure domain, the worst first. ``warnings``: about reserved memory."""
+    """The failure of each node and of each failure domain, the worst first. The warnings are about reserved memory."""
 
     items: list[Outage]
     warnings: list[Message]
-    detail: str
+    warning_texts: list[str]

@@ -33,7 +33,7 @@ from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
-from girginosvm.features.replica.failover_policy import Policy, load_policy, replace_after_s
+from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy, replace_after_s
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.uefi import service as uefi
 from girginosvm.features.vm.service import get_vm
@@ -327,5 +327,7 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
             vms_not_started=len({row["vm"] for row in rows if row["action"] == "hold"}),
             longest_outage_ms=max([0, *outages_ms]),
             replace_after_s=replace_after_s(reader),
+            dead_after_ms=dead_after_ms(reader),
+            lease_wait_ms=lease_wait_ms(reader),
             **msgspec.structs.asdict(load_policy(reader)),
         )

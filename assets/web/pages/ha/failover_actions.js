@@ -2,7 +2,7 @@
 import { h } from "../../components/dom.js";
 import { confirm } from "../../components/forms/dialog.js";
 import { toast } from "../../components/toast.js";
-import { failoverPolicy, missingNodes, protectionOf } from "../../failover_state.js";
+import { failoverPolicy, missingNodes, protectionOf, secondsText } from "../../failover_state.js";
 import { send } from "../../http.js";
 import { duration, number, t } from "../../i18n.js";
 import { reloadSoon, rowsOf } from "../../store.js";
@@ -11,10 +11,10 @@ import { path } from "../vm/vm_actions.js";
 const MAX_PRIORITY = 1000;
 
 /** `verb`: names the texts, which take `values`. `request(form)`: {line, path, body}. `check(form)` may throw. */
-function confirmChange(verb, values, request, { content = null, danger = false, check = () => {} } = {}) {
+function confirmChange(verb, values, request, { content = null, danger = false, check = () => {}, say = "" } = {}) {
   confirm({
     title: t(`ha.${verb}.title`, values),
-    body: [h("p", {}, t(`ha.${verb}.say`, values)), content],
+    body: [h("p", {}, say || t(`ha.${verb}.say`, values)), content],
     button: t(`ha.${verb}.do`),
     danger,
     equivalent: (form) => ({ method: "POST", ...request(form) }),
@@ -34,11 +34,14 @@ export function switchFailover(verb) {
   const advice = missingNodes()
     ? h("p", { class: "also note" }, t("failover.few-nodes"))
     : h("p", { class: "also" }, t("ha.arm.waits"));
+  const { stale_after_s: staleAfterS, dead_after_ms: deadAfterMs, lease_wait_ms: leaseWaitMs } = failoverPolicy();
+  const isFast = verb === "arm" && deadAfterMs > 0;
+  const say = isFast && t("ha.arm.fast", { time: secondsText(deadAfterMs), network: secondsText(leaseWaitMs) });
   confirmChange(
     verb,
-    { time: duration(failoverPolicy().stale_after_s) },
+    { time: duration(staleAfterS) },
     () => ({ line: `girginosvm ha ${verb}`, path: `/v1/ha/${verb}` }),
-    { content: verb === "arm" && advice, danger: verb === "disarm" },
+    { content: verb === "arm" && advice, danger: verb === "disarm", say },
   );
 }
 

@@ -7,12 +7,18 @@ import { dateTime, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
 import { switchFailover } from "./failover_actions.js";
+import { outageAddress, outageKind, outages, outageText, reserveWarning } from "./outages.js";
 
-const TABS = { vms: to("replicas"), nodes: to("replicas", "nodes"), decisions: to("replicas", "decisions") };
+const TABS = {
+  vms: to("replicas"),
+  nodes: to("replicas", "nodes"),
+  memory: to("replicas", "memory"),
+  decisions: to("replicas", "decisions"),
+};
 const KINDS = ["failover", "protections", "decisions"];
 
 /** Running VMs whose disks are on one node only. */
-export const unreplicatedVms = () =>
+const unreplicatedVms = () =>
   [...rowsOf("vms").values()].filter(
     (vm) => vm.ours !== false && vm.state === "running" && !rowsOf("protections").has(vm.id),
   );
@@ -23,7 +29,7 @@ function keepCurrent(element, content) {
     const box = h("div", { class: element.className }, content());
     if (!box.isEqualNode(element)) element.replaceChildren(...box.childNodes);
   }
-  const stops = [watchFailover(draw), watch("vms", draw), watch("nodes", draw)];
+  const stops = [watchFailover(draw), ...["vms", "nodes", "outages"].map((kind) => watch(kind, draw))];
   draw();
   return { draw, end: () => stops.forEach((stop) => stop()) };
 }
@@ -54,9 +60,24 @@ function counts() {
   ];
 }
 
+/** The worst failure of a node and of a failure domain, and the first warning about reserved memory. */
+function worstCases() {
+  if (isProtectionStale()) return [];
+  const line = (kind, href, name, text) =>
+    h("li", {}, shape(kind), h("p", {}, h("a", { class: "link", href }, name), ` · ${text}`));
+  const worst = ["node", "domain"].map((kind) => outages().find((outage) => outage.kind === kind)).filter(Boolean);
+  const warning = reserveWarning();
+  return [
+    ...worst.map((outage) =>
+      line(outageKind(outage), outageAddress(outage), t(`worst.${outage.kind}`, { name: outage.name }), outageText(outage)),
+    ),
+    warning && line("attn", TABS.memory, t("failover.tab.memory"), warning),
+  ];
+}
+
 function headerContent(currentTab) {
   const policy = failoverPolicy();
-  const problem = KINDS.map((kind) => loadState(kind).problem).find(Boolean);
+  const problem = [...KINDS, "outages"].map((kind) => loadState(kind).problem).find(Boolean);
   return [
     h(
       "div",
@@ -66,6 +87,7 @@ function headerContent(currentTab) {
     ),
     policy?.switched_at && h("p", { class: "muted" }, switchedText(policy)),
     loadState("protections").loaded && h("p", { class: "counts" }, counts()),
+    h("ul", { class: "worst-cases" }, worstCases()),
     problem && h("div", { class: "form-error", role: "alert" }, shape("fault"), h("p", {}, problem.message)),
     h(
       "nav",

@@ -26,6 +26,7 @@ import { rowsOf, watch } from "../../store.js";
 import { failoverDecisionsPage } from "./failover_decisions.js";
 import { failoverHeader } from "./failover_header.js";
 import { failoverNodesPage } from "./failover_nodes.js";
+import { reservedMemoryPage } from "./reserved_memory.js";
 import { failoverSection } from "./vm_failover.js";
 import { replicaProgress, replicaSection } from "./vm_replicas.js";
 
@@ -39,12 +40,13 @@ const detailsOf = (row) =>
 const subscribeTo = [watchFailover, (draw) => watch("operations", draw)];
 const OTHER_TABS = new Map([
   ["nodes", failoverNodesPage],
+  ["memory", reservedMemoryPage],
   ["decisions", failoverDecisionsPage],
 ]);
 
 /** The page; `rest`: the address after `replicas`. */
 export function replicasPage(rest) {
-  if (OTHER_TABS.has(rest[0])) return OTHER_TABS.get(rest[0])(rest[1]);
+  if (OTHER_TABS.has(rest[0])) return OTHER_TABS.get(rest[0])(...rest.slice(1));
   const page = vmsTab(rest);
   return { ...page, stay: (name, nextRest) => !OTHER_TABS.has(nextRest[0]) && page.stay(name, nextRest) };
 }

@@ -151,7 +151,7 @@ def test_outages_are_listed_worst_first_with_missing_reserves(engine):
     outages = ListOutages().fetch(engine.reader)
     assert [item.name for item in outages.items] == ["rack1", "second", "first", "fourth", "third", "fifth", "h1"]
     assert DrillOutage().fetch(engine.reader).name == "rack1"
-    assert outages.detail == "second lacks 2 GiB of the memory that it should keep free for a failover"
+    assert outages.warning_texts == ["second lacks 2 GiB of the memory that it should keep free for a failover"]
 
 
 def test_status_names_vm_whose_standby_node_shares_its_domain(engine):

@@ -10,9 +10,11 @@ from girginosvm.features.ha.commands import CreateReplicas, UnprepareVm
 from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.migration.evacuation import MoveVmAway
+from girginosvm.features.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.migration.reports import EndMigration
 from girginosvm.features.migration.start import has_target
-from girginosvm.features.node.commands import CordonNode, ReportReachability, SetFailureDomain
+from girginosvm.features.node.commands import BeginMaintenance, CordonNode, ReportReachability, SetFailureDomain
 from girginosvm.features.node.queries import ShowNode
 from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.reserve.queries import ListReserves
@@ -183,3 +185,16 @@ def test_stored_reserves_equal_computed_ones_after_random_changes(engine):
         assert stored == engine.rows(RESERVES_SQL.format(condition="true") + " ORDER BY node")
         seen.add(str(stored))
     assert len(seen) > 5
+
+
+def test_evacuation_says_which_vms_the_reserve_for_another_node_keeps_back(engine):
+    vms = [standby_vm(engine, name, 4) for name in "abc"]
+    standby_vm(engine, "other", 6, THIRD)
+    create_vm(engine, "own", node=SECOND, memory_mb=4096)
+    engine.run(BeginMaintenance(node=FIRST))
+    items = ShowEvacuation(node=FIRST).fetch(engine.reader).items
+    assert sorted(item.state for item in items) == ["stays", "stays", "waiting"]
+    assert all("reserved for failovers" in item.detail for item in items if item.state == "stays")
+    engine.run(MoveVmAway(vm=vms[0], node=FIRST), node=FIRST)
+    with pytest.raises(Problem, match="2 GiB free beside 6 GiB reserved"):
+        engine.run(MoveVmAway(vm=vms[1], node=FIRST), node=FIRST)

@@ -45,7 +45,8 @@ def cluster_short_of_memory(daemon: Any) -> None:
 
 
 def test_worst_failures_lead_to_their_drills_which_follow_changes(open_page: Any, daemon: Any) -> None:
-    page = open_page("#/replicas", user="viewer")
+    page = open_page(user="viewer")
+    page.goto(f"{daemon.url}#/replicas")
     expect(page.locator(".worst-cases li")).to_contain_text(
         ["first · down: 1, restarting: 1, left without a standby: 1", "hall/rack1 · quorum lost", "second lacks 2 GiB"]
     )
@@ -64,7 +65,8 @@ def test_worst_failures_lead_to_their_drills_which_follow_changes(open_page: Any
 
 
 def test_reserve_of_each_node_is_shown_and_its_scope_is_changed(open_page: Any, daemon: Any) -> None:
-    page = open_page("#/replicas/memory")
+    page = open_page()
+    page.goto(f"{daemon.url}#/replicas/memory")
     expect(page.locator("[data-node=second]")).to_contain_text("6 GiB reserved, of which 2 GiB is missing")
     expect(page.locator("[data-node=first]")).to_contain_text("1 GiB reserved, 9 GiB free for new VMs")
     assert accessibility.check(page, "reserved memory") == []

@@ -16,7 +16,7 @@ const SCOPES = ["node", "domain", "none"];
 const reserves = () => [...rowsOf("reserves").values()];
 
 function changeScope() {
-  const options = SCOPES.map((scope) => h("option", { value: scope }, t(`reserve-scope.${scope}`)));
+  const options = SCOPES.map((scope) => h("option", { value: scope }, t(`failover.scope.${scope}`)));
   const choice = h("select", { class: "input", name: "scope" }, options);
   choice.value = reserves()[0].scope;
   const label = h("span", {}, t("memory-reserve.scope"));
@@ -72,7 +72,7 @@ function content() {
     h(
       "div",
       { class: "section-head" },
-      h("h2", {}, t(`reserve-scope.${reserves()[0].scope}.title`)),
+      h("h2", {}, t(`failover.scope.${reserves()[0].scope}.title`)),
       h("div", { class: "end" }, writeButton(button, "ha.arm")),
     ),
     h("ul", { class: "attention-list" }, reserves().map(nodeLine)),

@@ -56,7 +56,7 @@ function nodeLine(row) {
       "div",
       {},
       h("p", {}, h("a", { class: "strong", href: to("nodes", row.node) }, row.node), ` · ${reserved}, ${rest}`),
-      drill && h("a", { class: "link", href: outageAddress({ kind, name }) }, drill),
+      drill && h("p", {}, h("a", { class: "link", href: outageAddress({ kind, name }) }, drill)),
     ),
   );
 }

@@ -33,7 +33,13 @@ from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
-from girginosvm.features.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy, replace_after_s
+from girginosvm.features.replica.failover_policy import (
+    Policy,
+    dead_after_ms,
+    lease_wait_ms,
+    load_policy,
+    replace_after_s,
+)
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.uefi import service as uefi
 from girginosvm.features.vm.service import get_vm

@@ -1230,6 +1230,7 @@ export default {
   "checked.shutdown": "Shutdown of the host",
   "checked.machines": "VMs",
   "checked.failover": "Failover",
+  "checked.probes": "Probes between nodes",
   "checked.replication": "Replicated disks",
   "checked.pool": "Storage pools",
   "checked.network": "Networks",

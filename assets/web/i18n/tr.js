@@ -1230,6 +1230,7 @@ export default {
   "checked.shutdown": "Sunucunun kapatılması",
   "checked.machines": "Sanal makineler",
   "checked.failover": "Yük devretme",
+  "checked.probes": "Düğümler arası yoklamalar",
   "checked.replication": "Kopyalanan diskler",
   "checked.pool": "Depolama havuzları",
   "checked.network": "Ağlar",

@@ -27,6 +27,8 @@ def find_violations(cluster):
     violations += _check_leases(cluster)
     violations += [f"pools: {pool.problem}" for pool in cluster.list("ListPools") if pool.problem]
     violations += [f"volumes: {d.path} is not deleted" for d in cluster.list("ListDisks") if d.state == "deleting"]
+    changes = cluster.engine.rows("SELECT * FROM disk_change")
+    violations += [f"volumes: {row['backing']} is still at the step {row['step']}" for row in changes]
     for node in cluster.nodes:
         audit = _NodeAudit(cluster, node)
         found = (*audit.domains(), *audit.files(), *audit.network(), *audit.addresses(), *audit.bookings())

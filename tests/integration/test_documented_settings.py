@@ -76,6 +76,7 @@ def samples(root: Path) -> Values:
         "operation_days": 0,
         "ha_vm_live": True,
         "stale_after": 30,
+        "ha_dead_after": "5s",
         "ha_flap_threshold": 5,
         "ha_flap_cooldown": 600,
         "ha_global_max_per_min": 2,

@@ -133,7 +133,7 @@ def test_standby_node_goes_off_after_the_end_of_the_protection_and_cancels_an_ar
         await Shutdown(cluster.second).finish()
         assert not any(cluster.links[vm].read().copies[FIRST].fencing for vm in (stays, arrives))
         assert [cluster.answering(vm) for vm in (stays, arrives)] == [[cluster.first]] * 2
-        assert cluster.unanswered_s[stays] == 0
+        assert (cluster.unanswered_s[stays], cluster.engine.event_texts("vm.migrated")) == (0, [])
 
     simulate(scenario)
 

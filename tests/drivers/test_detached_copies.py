@@ -86,7 +86,9 @@ async def test_copy_that_was_attached_without_a_connection_is_not_known_to_be_up
 async def test_guest_can_move_from_a_primary_without_a_disk(hosts: ReplicaHosts) -> None:
     async with equal_copies(hosts, "on both") as (first, second):
         vm, source, target = first.vm, hosts.first, hosts.second
+        await source.replicas.set_fencing(vm, enabled=True)
         await detach(source, target, first)
+        await source.replicas.set_fencing(vm, enabled=False)
         for host in (source, target):
             await host.replicas.allow_two_primaries(vm, allowed=True)
         await target.replicas.promote(vm)

@@ -75,12 +75,10 @@ def test_vm_runs_through_the_reboot_of_its_host_and_returns(vm: CountingVm) -> N
 def test_vm_leaves_a_host_without_its_link_and_fails_back(vm: CountingVm) -> None:
     node, standby = vm.node, vm.standby
     first = vm.counts(node)[0]
-    for port in ("vsw0", "outside"):
-        node.host.run("ip", "link", "set", port, "down")
+    node.host.run("ip", "link", "set", "vsw0", "down")
     counts = wait_for_arrival(vm, standby)
     assert (counts[0], has_no_gap(counts)) == (first, True)
-    for port in ("vsw0", "outside"):
-        node.host.run("ip", "link", "set", port, "up")
+    node.host.run("ip", "link", "set", "vsw0", "up")
     assert vm.cluster.api.call("POST", f"/v1/nodes/{node.host.name}/failback", {})["vms"] == ["counter"]
     assert has_no_gap(wait_for_arrival(vm, node))
 

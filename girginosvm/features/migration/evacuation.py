@@ -127,8 +127,17 @@ def next_moves(
     if is_evacuated(reader, node):
         return tuple(MoveVmAway(vm=row.id, node=node) for row in _first_to_move(reader, rows, free))
     # After a boot it is usual that a copy has to catch up first, so that is no error to report.
-    rows = [row for row in rows if not replicas.uses_replicas(reader, row.id) or has_target(reader, row, target=node)]
+    rows = [row for row in rows if not replicas.uses_replicas(reader, row.id) or _can_return(reader, row, node)]
     return tuple(BringVmBack(vm=row.id, node=node) for row in _first_to_move(reader, rows, free, target=node))
+
+
+def _can_return(reader: Reader, row: Vm, node: str) -> bool:
+    """Return whether a replicated VM can move to its standby node ``node`` now.
+
+    The VM's node has to confirm the connection, since the other report may be from before a boot.
+    """
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
+    return reader.one(sql, (row.id, row.node)) is not None and has_target(reader, row, target=node)
 
 
 def vms_to_move(reader: Reader, node: str) -> list[Vm]:

@@ -30,6 +30,7 @@ _DRBDADM_TIMEOUT_S: Final = 300.0  # the metadata of a large disk is written in 
 # Answers of the kernel.
 _HELD_OPEN: Final = -12
 _NOT_STANDALONE: Final = 151  # the data has a history, so it cannot be declared new
+_NO_DISK: Final = "Failure: (138)"
 _VERSION_WITH_SLOTS: Final = 9  # its metadata keeps a place for each copy, which a new one can use only when it is free
 _COPIES_OF_METADATA: Final = 3  # as in ``backing_bytes``
 
@@ -208,7 +209,10 @@ class DrbdReplicas:
             targets = [["disk-options", str(disk.minor)] for disk in spec.disks]
         for target in targets:
             policy = config.FENCING if enabled else config.NO_FENCING
-            self._check(spec, await run("drbdsetup", *target, f"--fencing={policy}"))
+            result = await run("drbdsetup", *target, f"--fencing={policy}")
+            # DRBD 8.4 keeps this option with the disk. A detached one gets it from the file when it is attached.
+            if _NO_DISK not in (result.err or result.out):
+                self._check(spec, result)
         if not enabled:
             self._path(vm, "fencing").unlink()
 

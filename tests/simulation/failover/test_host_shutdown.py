@@ -61,6 +61,21 @@ def test_vm_that_does_not_migrate_is_shut_down_and_starts_on_its_standby_node(ob
     simulate(scenario)
 
 
+def test_vm_does_not_try_to_return_on_a_report_from_before_the_boot():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        await Shutdown(cluster.first).finish()
+        await cluster.run_for(10)
+        cluster.first.state.broken = ("replicas.",)
+        cluster.first.start()
+        await cluster.run_for(10)
+        assert (cordons(cluster), migrations(cluster)) == ([], 1)
+        cluster.first.state.broken = ()
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 60)
+
+    simulate(scenario)
+
+
 def test_slow_clean_up_after_a_failed_migration_does_not_use_up_the_attempts():
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -44,6 +44,7 @@ MOVE_FAILPOINTS = failpoints("replicas.allow_two_primaries", "replicas.demote")
 REMOVE_FAILPOINTS = failpoints("replicas.remove", "leases.remove")
 RECONNECT_FAILPOINTS = failpoints("replicas.reconnect")
 PROTECTION_FAILPOINTS = failpoints("leases.ensure", "replicas.set_fencing", "replicas.resume_writes")
+TAKEOVER_FAILPOINTS = failpoints("replicas.disconnect")
 # These methods only read.
 READ_FAILPOINTS = failpoints("replicas.observe", "replicas.problem", "leases.observe")
 REPLICA_FAILPOINTS = (
@@ -52,6 +53,7 @@ REPLICA_FAILPOINTS = (
     *REMOVE_FAILPOINTS,
     *RECONNECT_FAILPOINTS,
     *PROTECTION_FAILPOINTS,
+    *TAKEOVER_FAILPOINTS,
     *READ_FAILPOINTS,
 )
 
@@ -258,9 +260,11 @@ def test_other_node_takes_vm_over_when_its_host_fails(start_node: StartNode) -> 
     assert not resource_of(vm).read().copies[old_node].primary
 
 
-def test_protected_vm_fails_over_after_kills_of_its_agent(start_node: StartNode) -> None:
+@pytest.mark.parametrize("takeover_point", kill_points(TAKEOVER_FAILPOINTS))
+def test_protected_vm_fails_over_after_kills_of_both_agents(start_node: StartNode, takeover_point: str) -> None:
     """The VM's node is also the leader of Raft, and the settings switch failover on."""
-    nodes = start_voters(partial(start_node, GIRGINOSVM_HA_VM_LIVE="true", GIRGINOSVM_STALE_AFTER="10s"), 3)
+    start = partial(start_node, GIRGINOSVM_HA_VM_LIVE="true", GIRGINOSVM_STALE_AFTER="10s")
+    nodes = start_voters(start, 3)
     first, second, third = nodes.values()
     first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
     vm = run_vm(nodes)
@@ -279,11 +283,18 @@ def test_protected_vm_fails_over_after_kills_of_its_agent(start_node: StartNode)
         third.call("POST", f"/v1/vms/{vm}/ha/resume", {})
     wait_for_protection(True)
     third.wait_until(lambda: count_reported_voters(third) == 3, "the leader's report of the voters")
-    lose_power(first, vm)
+    (second.root / "fuse").write_text(takeover_point)
+    old_node = lose_power(first, vm)
     history = third.wait_for("/v1/ha/history", lambda reply: any(row["running_at"] for row in reply["items"]))
     assert (history["items"][0]["action"], power_of(second, vm)) == ("failover", "running")
     assert third.call("GET", "/v1/admin/ha/vm/flaps")["items"][0]["failovers"] == 1
     assert third.call("GET", "/v1/ha/summary?window=1h")["stale_after_s"] == 10
+    assert not (second.root / "fuse").exists()
+    first = start("n1", again=True)
+    second.wait_until(lambda: not power_of(first, vm), "the VM's domain to be removed from the host that has failed")
+    wait_until_in_sync(second, vm)
+    assert [copy.primary for copy in resource_of(vm).read().peers(old_node)] == [True]
+    assert not resource_of(vm).read().copies[old_node].primary
     resource_of(vm).path.unlink()
 
 

@@ -40,11 +40,11 @@ def create_vm(node: Node, **options: Any) -> Any:
     return node.call("POST", "/v1/vms", body | options)
 
 
-def run_vm(pair: Pair) -> str:
+def run_vm(pair: Pair, **options: Any) -> str:
     """Create a VM on n1 and return its id when it runs."""
 
     def is_created() -> bool:
-        answer.update(create_vm(pair["n1"]))
+        answer.update(create_vm(pair["n1"], **options))
         return "vm" in answer
 
     answer: dict[str, Any] = {}

@@ -212,3 +212,17 @@ def test_standby_node_is_changed_and_the_replaced_copy_does_not_count(open_page:
     replicate(daemon, ON_N1, "n3", disk="inconsistent", synced_percent=45)
     expect(page.locator(".replicas .status-note")).to_contain_text("45 %")
     expect(page.locator(".replicas .lines")).to_contain_text("kept until the new copy is complete")
+
+
+def test_time_until_a_copy_is_replaced_is_set(open_page: Any, daemon: Any) -> None:
+    daemon.fake.failover.armed = True
+    replicate(daemon, ON_N1, "n3")
+    page = open_page("#/replicas")
+    page.locator(".failover-header .tabs a[href$='/nodes']").click()
+    page.get_by_role("button", name="Change time…").click()
+    dialog = page.get_by_role("alertdialog")
+    dialog.get_by_label("Minutes").fill("45")
+    expect(dialog).to_contain_text("--replace-after 45m")
+    dialog.get_by_role("button", name="Set time").click()
+    expect(dialog).to_have_count(0)
+    assert last_command(daemon) == ("POST", "/v1/ha/arm", {"replace_after": "45m"})

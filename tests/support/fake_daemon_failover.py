@@ -99,6 +99,7 @@ class FakeFailover:
         return web.json_response(msgspec.to_builtins({"items": self.reserves, "next": ""}))
 
     async def switch(self, request: web.Request) -> web.Response:
+        self.cluster.commands.append((request.method, request.path, await request.text()))
         self.armed, self.switched_by = request.match_info["verb"] == "arm", "operator"
         self.cluster.publish("ha_policy", [])
         return web.json_response({})

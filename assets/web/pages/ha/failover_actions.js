@@ -9,6 +9,7 @@ import { reloadSoon, rowsOf } from "../../store.js";
 import { path } from "../vm/vm_actions.js";
 
 const MAX_PRIORITY = 1000;
+const MAX_MINUTES = 30 * 24 * 60;
 
 /** `verb`: names the texts, which take `values`. `request(form)`: {line, path, body}. `check(form)` may throw. */
 function confirmChange(verb, values, request, { content = null, danger = false, check = () => {}, say = "" } = {}) {
@@ -43,6 +44,26 @@ export function switchFailover(verb) {
     () => ({ line: `girginosvm ha ${verb}`, path: `/v1/ha/${verb}` }),
     { content: verb === "arm" && advice, danger: verb === "disarm", say },
   );
+}
+
+/** Set how long a standby node may be unreachable until its VMs get new copies. */
+export function setReplaceAfter() {
+  const minutes = Math.round(failoverPolicy().replace_after_s / 60);
+  const input = h("input", { class: "input short", type: "number", value: minutes, min: 0, max: MAX_MINUTES, required: true });
+  const value = () => (Number(input.value) ? `${Number(input.value)}m` : "off");
+  const request = () => ({
+    line: `girginosvm ha arm --replace-after ${value()}`,
+    path: "/v1/ha/arm",
+    body: { replace_after: value() },
+  });
+  confirmChange("replace-after", {}, request, {
+    content: h("label", { class: "field" }, h("span", {}, t("ha.replace-after.minutes")), input),
+    check() {
+      if (!input.validity.valid) throw new Error(t("ha.replace-after.range", { max: number(MAX_MINUTES) }));
+    },
+  });
+  input.focus();
+  input.select();
 }
 
 /** `verb`: pause, resume or unflap. */

@@ -6,8 +6,8 @@ import { failoverPolicy, isProtected, isProtectionStale, isUnprotected, watchFai
 import { dateTime, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
-import { switchFailover } from "./failover_actions.js";
 import { outageAddress, outageKind, outages, outageText, reserveWarning } from "./outages.js";
+import { setReplaceAfter, switchFailover } from "./failover_actions.js";
 
 const TABS = {
   vms: to("replicas"),
@@ -44,6 +44,12 @@ function switchButton({ armed }) {
 function switchedText({ switched_at: at, switched_by: actor }) {
   const node = rowsOf("nodes").get(actor);
   return t("failover.since", { time: dateTime(at), name: node ? t("who.node", { name: node.name }) : actor });
+}
+
+function replacementLine({ replace_after_s: seconds }) {
+  const text = seconds ? t("failover.replace-after", { n: number(Math.round(seconds / 60)) }) : t("failover.replace-never");
+  const props = { type: "button", class: "btn compact", onclick: setReplaceAfter };
+  return h("p", { class: "muted" }, text, " ", writeButton(h("button", props, t("ha.replace-after")), "ha.arm"));
 }
 
 function counts() {
@@ -86,6 +92,7 @@ function headerContent(currentTab) {
       policy && [badge(policy.armed ? "armed" : "disarmed"), switchButton(policy)],
     ),
     policy?.switched_at && h("p", { class: "muted" }, switchedText(policy)),
+    policy?.armed && currentTab === "nodes" && replacementLine(policy),
     loadState("protections").loaded && h("p", { class: "counts" }, counts()),
     h("ul", { class: "worst-cases" }, worstCases()),
     problem && h("div", { class: "form-error", role: "alert" }, shape("fault"), h("p", {}, problem.message)),

@@ -210,7 +210,8 @@ def plan(
         desired = msgspec.structs.replace(desired, wants_protection=False)
     lease_steps = _plan_lease(desired, observed, lease, closed=closed)
     if steps := _plan_protection(desired, observed, lease, now_ms, closed=closed):
-        return steps
+        # A protection may never begin, as with an unsafe DRBD. That must not keep the interfaces closed.
+        return lease_steps if lease_steps and BeginProtection() in steps else steps
     if steps := (*lease_steps, *_plan_takeover(desired, observed, state, now_ms)):
         return steps
     if observed.primary and (desired.is_handed_over or not (desired.has_vm or desired.has_two_primaries)):

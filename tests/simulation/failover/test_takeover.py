@@ -112,6 +112,19 @@ def test_false_alarm_only_restarts_the_vm():
     simulate(scenario)
 
 
+def test_interfaces_open_on_a_host_that_cannot_protect_the_vm():
+    """Such is a host with a DRBD 9 that is not safe for failover."""
+
+    async def scenario(cluster):
+        (vm,) = await create_vms(cluster)
+        cluster.second.state.broken = ("replicas.set_fencing",)
+        await take_over(cluster, vm)
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 8)
+        assert not cluster.is_protected(vm)
+
+    simulate(scenario)
+
+
 def test_fast_rule_records_no_hold():
     async def scenario(cluster):
         (vm,) = await create_vms(cluster)

@@ -189,6 +189,34 @@ class CountingFilter(FakeFrameFilter):
         await super().enforce(taps, closed)
 
 
+async def test_new_agent_undoes_an_interrupted_first_change(tmp_path: Path) -> None:
+    class InterruptedFilter(FakeFrameFilter):
+        async def enforce(self, taps: Sequence[str], closed: Sequence[str] = ()) -> None:
+            await super().enforce(taps, closed)
+            raise HostError("program-failed", "nft has not ended in time")
+
+    state, files = FakeHostState(tmp_path / "host"), LeaseFiles(tmp_path / "leases")
+    frame_filter, spec = FakeFrameFilter(state, SystemClock()), lease_spec("none", 1, 2)
+    with pytest.raises(HostError):
+        await HostLeases(files, InterruptedFilter(state, SystemClock())).ensure(
+            msgspec.structs.replace(spec, closed=True)
+        )
+    assert not frame_filter.passes_frames("gvm1")
+    assert await HostLeases(files, frame_filter).observe() == {}
+    assert frame_filter.passes_frames("gvm1")
+
+
+@pytest.mark.parametrize(("secret", "is_fresh"), [("secret", True), ("new", False)])
+def test_grant_of_a_replaced_standby_node_does_not_count(tmp_path: Path, secret: str, is_fresh: bool) -> None:
+    """The new standby node does not know of it, and would not wait for its end."""
+    files, spec = LeaseFiles(tmp_path / "leases"), lease_spec("request", 1, 2)
+    files.write_spec(spec)
+    files.record_renewal(spec.vm, 1000)
+    changed = msgspec.structs.replace(spec, peer_address="127.0.0.1:3", secret=secret)
+    files.write_spec(changed)
+    assert files.observe(changed).is_fresh(1100) == is_fresh
+
+
 def numbered_specs(count: int) -> list[LeaseSpec]:
     return [msgspec.structs.replace(lease_spec("enforce", 1, 2), vm=f"vm{n}", taps=(f"gvm{n}",)) for n in range(count)]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterator
 
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
@@ -27,7 +28,7 @@ class HostLeases:
 
     async def observe(self) -> dict[str, ObservedLease]:
         """See ``Leases``. After an interrupted change, the filter is first set to what the files say."""
-        if self._filter_may_differ and not self._lock.locked() and self._files.specs():
+        if self._filter_may_differ and not self._lock.locked() and self._files.has_directory():
             with contextlib.suppress(HostError):  # a guest may be waiting for a step that needs no filter
                 async with self._lock:
                     await self._apply({})
@@ -59,13 +60,21 @@ class HostLeases:
 
     async def _apply(self, changes: dict[str, LeaseSpec | None]) -> None:
         self._filter_may_differ = True
+        with _as_host_error():
+            self._files.create_directory()  # it tells the next process that the filter may have been changed
         await self._filter.enforce(*restricted_subjects(filter(None, (self._files.specs() | changes).values())))
-        try:
+        with _as_host_error():
             for vm, spec in changes.items():
                 if spec is None:
                     self._files.remove(vm)
                 else:
                     self._files.write_spec(spec)
-        except OSError as error:
-            raise disk_error("directory-refused", str(error.filename), error) from error
         self._filter_may_differ = False
+
+
+@contextlib.contextmanager
+def _as_host_error() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise disk_error("directory-refused", str(error.filename), error) from error

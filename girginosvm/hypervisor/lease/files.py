@@ -43,10 +43,20 @@ class LeaseFiles:
             granted_until_ms=int(self._read(spec.vm, "granted") or 0),
         )
 
-    def write_spec(self, spec: LeaseSpec) -> None:
-        """Add or change a lease."""
+    def has_directory(self) -> bool:
+        """Return whether the directory was created since the boot."""
+        return self._directory.is_dir()
+
+    def create_directory(self) -> None:
+        """Create the directory, unless it exists."""
         self._directory.parent.mkdir(parents=True, exist_ok=True)
         self._directory.mkdir(mode=0o700, exist_ok=True)
+
+    def write_spec(self, spec: LeaseSpec) -> None:
+        """Add or change a lease. A new secret means a new standby node, for which earlier grants do not count."""
+        self.create_directory()
+        if (before := self.spec(spec.vm)) and before.secret != spec.secret:
+            (self._directory / f"{spec.vm}.renewed").unlink(missing_ok=True)
         self._write(spec.vm, "json", msgspec.json.encode(spec))
 
     def record_renewal(self, vm: str, at_ms: int) -> None:

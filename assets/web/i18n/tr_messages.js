@@ -513,6 +513,7 @@ export default {
   "says.event.node.shutdown-ended": "{name} düğümünün sunucusu kapandıktan sonra geri geldi; sanal makineleri geri dönüyor",
   "says.ha.online": "{node} çevrimiçi olduğundan sanal makine orada kalıyor",
   "says.ha.connected": "{node} düğümüne erişilemiyor, ancak diskleri hâlâ bağlı: sanal makine orada çalışmaya devam ediyor",
+  "says.ha.may-hang": "{node} düğümüne erişilemiyor, ancak diskleri hâlâ bağlı: {node} {stale_after_s} sn boyunca süreli izin (lease) istemezse sanal makineyi {standby} devralır",
   "says.ha.waiting": "{node} düğümüne erişilemiyor; oradaki sanal makinenin ağdan ayrıldığı kesinleşene kadar bekleniyor",
   "says.ha.disarmed": "kümede otomatik yük devretme kapalı",
   "says.ha.not-replicated": "disklerinin başka bir düğümde kopyası yok",

@@ -57,6 +57,10 @@ MESSAGES: Final = {
     "ha.uplink-lost": "the network card below bridge {bridge} on {node} has no link, so the VM migrates to {standby}",
     "ha.online": "{node} is online, so the VM stays there",
     "ha.connected": "{node} is unreachable, but its disks are still connected: the VM keeps running there",
+    "ha.may-hang": (
+        "{node} is unreachable, but its disks are still connected: "
+        "{standby} takes the VM over if {node} asks for no lease for {stale_after_s} s"
+    ),
     "ha.waiting": "{node} is unreachable; waiting until the VM there has surely lost its network",
     "ha.disarmed": "automatic failover is off for the cluster",
     "ha.not-replicated": "no other node has a copy of its disks",

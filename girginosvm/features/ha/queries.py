@@ -168,6 +168,14 @@ def _load_vm(reader: Reader, vm: str) -> WatchedVm:
     return load_vm(reader, vm)
 
 
+def _present_reason(reader: Reader, facts: FailoverFacts, policy: Policy) -> Message:
+    """From feature level 3 on, connected disks do not keep a VM on a host whose programs hang."""
+    reason = decide(facts, policy).reason
+    if reason.code != "ha.connected" or reader.level < 3 or obstacles(facts, policy):
+        return reason
+    return message("ha.may-hang", node=facts.node, standby=facts.standby, stale_after_s=policy.stale_after_s)
+
+
 def _recorded_decision(row: StoredDecision) -> responses.RecordedDecision:
     reason = msgspec.json.decode(row.reason, type=Message)
     return responses.RecordedDecision(
@@ -269,7 +277,7 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
         return responses.Explanation(
             vm=item.vm,
             state=item.state,
-            decision=decide(facts, policy).reason.text,
+            decision=_present_reason(reader, facts, policy).text,
             obstacles=[reason.text for reason in item.messages],
             last_decision=_recorded_decision(last).text if last else "",
             last_decision_at=_time(last.at_ms if last else 0),

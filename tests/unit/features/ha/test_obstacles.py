@@ -164,3 +164,13 @@ def test_members_of_soft_group_are_no_obstacle(engine):
     protect(engine, vm)
     create_vm(engine, "lb2", node=SECOND, **group)
     assert obstacles(engine, vm) == []
+
+
+def test_explanation_says_that_the_vm_of_a_hung_host_is_taken_over(engine, vm):
+    engine.run(ReportReachability(node=FIRST, away=True))
+    explanation = ExplainFailover(vm=vm).fetch(engine.reader)
+    assert explanation.facts.connected
+    assert explanation.decision == (
+        "first is unreachable, but its disks are still connected: "
+        "second takes the VM over if first asks for no lease for 20 s"
+    )

@@ -65,7 +65,7 @@ class ReportNetworkGap(Command, frozen=True, kw_only=True):
         name = tx.value("SELECT name FROM node WHERE id = ?", (self.silent_node,))
         before_ms = dead_after_ms(tx)
         if name is not None:  # it may have been removed meanwhile
-            tx.execute("DELETE FROM network_gap WHERE gap_ms <= ?", (self.gap_ms,))
+            tx.execute("DELETE FROM network_gap WHERE gap_ms = ?", (self.gap_ms,))
             tx.insert("network_gap", gap_ms=self.gap_ms, node=self.silent_node, at_ms=tx.log_time_ms)
         after_ms = dead_after_ms(tx)
         if after_ms > before_ms:
@@ -77,17 +77,21 @@ class ReportNetworkGap(Command, frozen=True, kw_only=True):
 @action(
     "POST /v1/ha/gaps/forget",
     permission="ha.report",
-    summary="Forget the gaps in the network that are older than 24 hours",
+    summary="Forget the gaps in the network that are older than 24 hours, or were a boot",
     audit="forget old gaps in the network",
     response=dict[str, int],
     levels=(3,),
 )
 class ForgetNetworkGaps(Command, frozen=True, kw_only=True):
-    """Nodes send this when a gap has reached that age."""
+    """Nodes send this when a gap has reached that age, or when it was the time in which their own host booted."""
 
     node: _ReportingNode
+    uptime_ms: Annotated[int, field("Time since the boot of its host; 0: unknown.", ge=0, le=2**48)] = 0
 
     def apply(self, tx: Tx) -> dict[str, int]:
         nodes.require_own_node(tx, self.node)
         tx.execute("DELETE FROM network_gap WHERE at_ms <= ?", (tx.log_time_ms - service.GAP_MEMORY_MS,))
+        if self.uptime_ms:
+            for gap_ms in service.gaps_of_boot(tx, self.node, tx.log_time_ms - self.uptime_ms):
+                tx.execute("DELETE FROM network_gap WHERE gap_ms = ?", (gap_ms,))
         return {"dead_after_ms": dead_after_ms(tx)}

@@ -15,7 +15,7 @@ from girginosvm.features.liveness.commands import (
     reported_setting_ms,
 )
 from girginosvm.features.liveness.monitor import NodeMonitor
-from girginosvm.features.liveness.service import GAP_MEMORY_MS
+from girginosvm.features.liveness.service import GAP_MEMORY_MS, gaps_of_boot
 from girginosvm.features.liveness.watched_nodes import WatchedNodes, load_watched_nodes
 from girginosvm.features.replica.failover_policy import chosen_dead_after_ms
 from girginosvm.features.work_queue import WorkQueue
@@ -66,8 +66,10 @@ class LivenessReconciler:
         reports: list[Command] = []
         if self._setting_ms != reported_setting_ms(reader, node):
             reports.append(ReportDeadAfter(node=node, dead_after_ms=self._setting_ms))
-        if reader.value("SELECT 1 FROM network_gap WHERE at_ms <= ?", (now_ms - GAP_MEMORY_MS - 60_000,)):
-            reports.append(ForgetNetworkGaps(node=node))
+        uptime_ms = self._context.clock.monotonic_ms()
+        has_old_gap = reader.value("SELECT 1 FROM network_gap WHERE at_ms <= ?", (now_ms - GAP_MEMORY_MS - 60_000,))
+        if has_old_gap or gaps_of_boot(reader, node, now_ms - uptime_ms):
+            reports.append(ForgetNetworkGaps(node=node, uptime_ms=uptime_ms))
         known_ms = reader.value("SELECT max(gap_ms) FROM network_gap WHERE at_ms > ?", (now_ms - _REPORT_AGAIN_MS,))
         for silent_node, gap_ms in gaps_ms.items():
             if gap_ms > (known_ms or 0) and 2 * gap_ms > chosen_dead_after_ms(reader):

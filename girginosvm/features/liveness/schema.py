@@ -2,7 +2,7 @@
 
 ``dead_after_ms`` is 0 for off, and NULL for the default. A cluster that was armed before these tables
 existed begins with off: its network may have gaps that never mattered. ``liveness_node_setting`` has the setting that
-each node had at its last start. ``network_gap`` has the gaps of the last 24 hours that no longer one has followed.
+each node had at its last start. ``network_gap`` has the gaps of the last 24 hours.
 """
 
 from typing import Final

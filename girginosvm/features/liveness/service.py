@@ -12,6 +12,7 @@ from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
 GAP_MEMORY_MS: Final = 86_400_000
+_BOOT_MARGIN_MS: Final = 1000  # a report reaches the log a little after the end of its gap
 
 
 class NetworkGap(Record, frozen=True, kw_only=True):
@@ -31,6 +32,12 @@ def deciding_gap(db: Database) -> NetworkGap | None:
         "SELECT ifnull(node.name, gap.node) AS name, gap_ms, gap.at_ms FROM network_gap gap "
         "LEFT JOIN node ON node.id = gap.node ORDER BY gap_ms DESC LIMIT 1",
     )
+
+
+def gaps_of_boot(db: Database, node: str, boot_ms: int) -> list[int]:
+    """Return the lengths of a node's gaps that were none, since its host booted meanwhile, at this log time."""
+    sql = "SELECT gap_ms FROM network_gap WHERE node = ?1 AND ?2 BETWEEN at_ms - gap_ms - ?3 AND at_ms + ?3 "
+    return db.column(sql + "ORDER BY gap_ms", (node, boot_ms, _BOOT_MARGIN_MS))
 
 
 def gap_warnings(db: Database) -> list[Message]:

@@ -90,6 +90,21 @@ def test_gap_of_two_seconds_causes_one_failover_and_the_next_one_none():
     simulate(scenario)
 
 
+@pytest.mark.parametrize("gap_s", [0, 0.5])
+def test_host_that_boots_within_stale_after_has_had_no_gap(gap_s):
+    async def scenario(cluster):
+        vm = await create_watched_vm(cluster)
+        await cut_off(cluster, cluster.first, gap_s)
+        before_ms = dead_after_ms(cluster.engine.reader)
+        assert (before_ms > 800) == (gap_s > 0)
+        cluster.first.lose_power()
+        await cluster.run_for(10)
+        await check_recovery(cluster, vm)
+        assert (node_of(cluster, vm), dead_after_ms(cluster.engine.reader)) == (SECOND, before_ms)
+
+    simulate(scenario)
+
+
 def test_loss_of_half_the_packets_is_no_failure():
     """The node has also lost Raft, so that the leader would agree."""
 

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.lab.counting_vm import CountingVm
+from girginosvm.features.vm.on_host.serial_log import moved_path
+from tests.support.lab.counting_vm import CountingVm, shown_counts
 from tests.support.lab.drbd_nodes import DrbdNode, SplitNode
 from tests.support.lab.kernel_cluster import KernelCluster
 from tests.support.lab.lab_node import CHECKOUT
@@ -49,21 +50,28 @@ def shut_down(node: DrbdNode, *variables: str) -> str:
 
 
 def wait_for_arrival(vm: CountingVm, node: DrbdNode) -> list[int]:
+    """Wait until the guest writes on this node. Returns all its values, also those from before its migrations."""
+
     def has_arrived(reply: dict[str, str]) -> bool:
         return (reply["node"], reply["state"]) == (node.host.name, "running")
 
     vm.cluster.wait_for(f"/v1/vms/{vm.id}", has_arrived, f"the VM on {node.host.name}")
-    return vm.wait_for_write(node)
+    vm.wait_for_write(node)
+    return all_counts(vm, node)
+
+
+def all_counts(vm: CountingVm, node: DrbdNode) -> list[int]:
+    log = vm.serial_log(node)
+    return shown_counts(node.host.run("cat", str(moved_path(log)), str(log), check=False).stdout)
 
 
 def has_no_gap(counts: list[int]) -> bool:
-    """The serial log moves with a live migration, so it has the values of both hosts."""
     return counts == list(range(counts[0], counts[-1] + 1))
 
 
 def test_vm_runs_through_the_reboot_of_its_host_and_returns(vm: CountingVm) -> None:
     node, standby = vm.node, vm.standby
-    first = vm.counts(node)[0]
+    first = all_counts(vm, node)[0]
     log = shut_down(node)
     assert ("guest.shutting-down" in log, vm.node) == (False, standby), log
     vm.wait_for_write(standby)
@@ -74,7 +82,7 @@ def test_vm_runs_through_the_reboot_of_its_host_and_returns(vm: CountingVm) -> N
 
 def test_vm_leaves_a_host_without_its_link_and_fails_back(vm: CountingVm) -> None:
     node, standby = vm.node, vm.standby
-    first = vm.counts(node)[0]
+    first = all_counts(vm, node)[0]
     node.host.run("ip", "link", "set", "vsw0", "down")
     counts = wait_for_arrival(vm, standby)
     assert (counts[0], has_no_gap(counts)) == (first, True)
@@ -85,7 +93,7 @@ def test_vm_leaves_a_host_without_its_link_and_fails_back(vm: CountingVm) -> Non
 
 def test_vm_leaves_a_host_without_its_disk(vm: CountingVm) -> None:
     node, standby = vm.node, vm.standby
-    first = vm.counts(node)[0]
+    first = all_counts(vm, node)[0]
     (disk,) = vm.cluster.api.call("GET", f"/v1/vms/{vm.id}")["disks"]
     node.kernel.run("drbdsetup", "detach", disk["path"].removeprefix("/dev/drbd"), "--force")
     counts = wait_for_arrival(vm, standby)

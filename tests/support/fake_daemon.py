@@ -244,6 +244,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     fake.failover.add_routes(application.router)
     fake.installations.add_routes(application.router)
     application.router.add_get("/v1/nodes/{id}/evacuation", fake.show_evacuation)
+    application.router.add_post("/v1/nodes/{id}/failback", fake.failover.change_vm)
     application.router.add_post("/v1/nodes/{id}/{verb}", fake.change_node)
     application.router.add_delete("/v1/nodes/{id}/{verb}", fake.change_node)
     application.router.add_get("/v1/placement", fake.preview_placement)

@@ -164,3 +164,19 @@ def test_older_decisions_are_loaded_on_request(open_page: Any, daemon: Any) -> N
     page.get_by_role("button", name="Load older").click()
     expect(page.locator(".decisions li")).to_have_count(230)
     expect(page.get_by_role("button", name="Load older")).to_have_count(0)
+
+
+def test_time_until_a_host_counts_as_failed_is_shown_with_its_gap_and_changed(open_page: Any, daemon: Any) -> None:
+    gap = msgspec.to_builtins(message("ha.network-gap", name="n3", gap_ms=2000, dead_after_ms=4000))
+    row = protection_row(daemon.fake.rows["vms"][ON_N3], "n1", "protected")
+    daemon.put("protections", "ha_vm", row | {"warnings": [gap]})
+    page = open_page("#/replicas")
+    expect(page.locator(".detection")).to_contain_text("A host counts as failed after 0.8 s of silence.")
+    expect(page.locator(".detection")).to_contain_text("because node n3 did not answer for 2 s")
+    page.get_by_role("button", name="Change the time…").click()
+    dialog = page.get_by_role("alertdialog")
+    expect(dialog).to_contain_text("has its VMs restarted")
+    dialog.get_by_label("Silence of a host").select_option("5s")
+    dialog.get_by_role("button", name="Set the time").click()
+    expect(dialog).to_have_count(0)
+    assert last_command(daemon) == ("POST", "/v1/ha/arm", {"dead_after": "5s"})

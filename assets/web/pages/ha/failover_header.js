@@ -6,6 +6,7 @@ import { failoverPolicy, isProtected, isProtectionStale, isUnprotected, watchFai
 import { dateTime, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
+import { detectionLine } from "./detection.js";
 import { outageAddress, outageKind, outages, outageText, reserveWarning } from "./outages.js";
 import { setReplaceAfter, switchFailover } from "./failover_actions.js";
 
@@ -93,6 +94,7 @@ function headerContent(currentTab) {
     ),
     policy?.switched_at && h("p", { class: "muted" }, switchedText(policy)),
     policy?.armed && currentTab === "nodes" && replacementLine(policy),
+    policy?.armed && detectionLine(policy),
     loadState("protections").loaded && h("p", { class: "counts" }, counts()),
     h("ul", { class: "worst-cases" }, worstCases()),
     problem && h("div", { class: "form-error", role: "alert" }, shape("fault"), h("p", {}, problem.message)),

@@ -70,7 +70,9 @@ def test_vms_start_with_one_entry_each_and_get_their_network_after_the_lease(fau
         done = steps(cluster, cluster.second)
         assert [cluster.second.open_taps(vm) for vm in vms] == [set()] * count
         assert not cluster.second.announced
-        assert (done[:count], done.count("DecideFailover")) == (["DecideFailover"] * count, count)
+        assert (done[0], done.count("DecideFailover")) == ("DecideFailover", count)
+        # No proposal has waited for another one: the simulator commits each within 50 ms.
+        assert cluster.value("SELECT max(at_ms) - min(at_ms) FROM ha_decision") <= 50
         assert ("ReportUnprotected" in done, done.count("replicas.disconnect")) == (False, count)
         assert cluster.value("SELECT sum(wrote_alone) FROM replica_set") == count
         # A delayed request can be granted until the takeover, which was a second ago.

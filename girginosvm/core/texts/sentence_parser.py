@@ -56,6 +56,8 @@ def _patterns(prefix: str, _catalogue_size: int) -> tuple[tuple[str, re.Pattern[
     value_patterns = _LEVEL_VALUES if prefix == "level" else {}
 
     def value_pattern(match: re.Match[str]) -> str:
+        if match[0] in match.string[: match.start()]:  # the text names this value twice
+            return f"(?P={match[1]})"
         return f"(?P<{match[1]}>{value_patterns.get(match[1], '.+?')})"
 
     return tuple(

@@ -6,7 +6,9 @@ from girginosvm.core.texts.messages import Message
 
 
 class Cordon(msgspec.Struct, frozen=True, kw_only=True):
-    """Why a node gets no new VMs. ``holder``: person (cordoned by a user), maintenance or drain. ``by``: the user."""
+    """Why a node gets no new VMs. ``holder``: person (cordoned by a user), maintenance, drain or shutdown.
+
+    ``by``: the user."""
 
     holder: str
     by: str

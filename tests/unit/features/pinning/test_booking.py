@@ -17,6 +17,7 @@ from girginosvm.features.pinning.queries import ListNumaNodes
 from girginosvm.features.pinning.reconciler import PinningReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reports import ReportReplicaRemoved
+from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import StopVm
@@ -151,6 +152,8 @@ def test_huge_pages_are_neither_given_to_ordinary_vms_nor_counted_twice(engine):
     assert refusal(engine.run, ChangeVm(vm=plain, memory_mb=17 * 1024)).code == "memory-short"
     assert load_facts(engine.reader, load_vm(engine.reader, vm), 0).missing_memory_bytes == 0
     replicate(engine, plain)
+    assert refusal(run_vm, engine, "third", "", node="n2", memory_mb=1024).code == "memory-short"
+    engine.run(SetReserve(scope="none"))
     run_vm(engine, "third", "", node="n2", memory_mb=1024)
     assert load_facts(engine.reader, load_vm(engine.reader, plain), 0).missing_memory_bytes == GIB
     stop(engine, vm)

@@ -425,6 +425,13 @@ CREATE TABLE replica_found (
   at_ms INTEGER NOT NULL, peer_disk TEXT NOT NULL DEFAULT '', peer TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE replica_incomplete (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
+CREATE TRIGGER disk_change_copy_deleted AFTER DELETE ON replica_replaced WHEN NOT old.waits BEGIN
+  UPDATE disk_change SET step = 'delete' WHERE vm = old.vm AND node = old.node
+    AND step IN ('release', 'released', 'drop');
+END;
+CREATE TRIGGER home_copy_replaced AFTER INSERT ON replica_replaced BEGIN
+  DELETE FROM vm_home WHERE vm = new.vm AND node = new.node;
+END;
 CREATE TABLE replica_replaced (
   vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, secret TEXT NOT NULL, waits INTEGER NOT NULL,
   PRIMARY KEY (vm, node)

@@ -1,4 +1,8 @@
-"""The table of changes to replicated disks that a node has yet to carry out. ``records.py`` explains its columns."""
+"""The table of changes to replicated disks that a node has yet to carry out. ``records.py`` explains its columns.
+
+Former disks leave DRBD together with a replaced copy. A new copy on that node must not get them, since other disks may
+have their numbers by then.
+"""
 
 from typing import Final
 
@@ -20,6 +24,16 @@ CREATE TRIGGER disk_change_booked AFTER INSERT ON disk_change BEGIN
 END;
 CREATE TRIGGER disk_change_released AFTER DELETE ON disk_change BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+""",
+        level=3,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE TRIGGER disk_change_copy_deleted AFTER DELETE ON replica_replaced WHEN NOT old.waits BEGIN
+  UPDATE disk_change SET step = 'delete' WHERE vm = old.vm AND node = old.node
+    AND step IN ('release', 'released', 'drop');
 END;
 """,
         level=3,

@@ -2,7 +2,7 @@
 
 ``failback_vm`` has the VMs that return by themselves. ``former_node`` has the node that a failure has taken a VM away
 from, as long as that node has a copy of its disks. The row is deleted when the VM is back there, unless it only stays
-for the reboot or maintenance of its present node.
+for the reboot or maintenance of its present node. No VM returns to a node whose copy was replaced.
 """
 
 from typing import Final
@@ -24,6 +24,15 @@ END;
 CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> old.node BEGIN
   DELETE FROM former_node WHERE vm = new.id AND node = new.node
     AND NOT EXISTS (SELECT 1 FROM vm_home WHERE vm = new.id AND node <> new.node);
+END;
+""",
+        level=3,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE TRIGGER home_copy_replaced AFTER INSERT ON replica_replaced BEGIN
+  DELETE FROM vm_home WHERE vm = new.vm AND node = new.node;
 END;
 """,
         level=3,

@@ -21,6 +21,8 @@ _POLL_S: Final = 0.5
 _QUORUM_CHECK_MS: Final = 3000
 # How often a VM's live migration is tried, and how often its handover.
 _MAX_ATTEMPTS: Final = 3
+# After a boot, the node reports its copies and uplinks first. Otherwise VMs would return because of old reports.
+_WAIT_AFTER_START_MS: Final = 3000
 _WATCH: Final = "watch"
 
 
@@ -33,16 +35,19 @@ class HostShutdownReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._reported_at_ms = context.clock.monotonic_ms() + _WAIT_AFTER_START_MS
         self._next_quorum_check_ms = 0
         self._attempts: Counter[tuple[str, bool]] = Counter()  # by VM, and whether it is a live migration
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Run one round. Returns the seconds until the next one while the host waits for moves."""
+        """Run one round. Returns the seconds until the next one while it waits for moves or reports."""
         context, shutdown = self._context, self._context.host_shutdown
         if not shutdown.wants_moves():
             queue.keep_running(_WATCH, self._wait_for_request)
             self._attempts.clear()
             if not shutdown.has_begun() and await context.read(partial(is_shutting_down, node=context.node)):
+                if context.clock.monotonic_ms() < self._reported_at_ms:
+                    return _POLL_S
                 await context.propose(EndHostShutdown(node=context.node))
             return None
         now_ms = context.clock.monotonic_ms()

@@ -53,6 +53,15 @@ def return_later(tx: Tx, vm: str, node: str, *, target: str = "") -> None:
         tx.execute("INSERT OR REPLACE INTO vm_home VALUES (?, ?)", (vm, node))
 
 
+def lacks_uplink(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node has reported that a bridge of the VM has no link."""
+    sql = (
+        "SELECT 1 FROM vm_nic n JOIN network ON network.id = n.network JOIN lost_uplink u ON u.bridge = network.bridge "
+        "WHERE n.vm = ? AND u.node = ? LIMIT 1"
+    )
+    return db.one(sql, (vm, node)) is not None
+
+
 def cancel_arrivals(tx: Tx, node: str) -> None:
     """Cancel the migrations from other nodes to this one."""
     tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE target = ? AND source <> target", (node,))
@@ -126,6 +135,7 @@ def next_moves(
     rows = [row for row in vms_to_move(reader, node) if row.id not in requested and row.id not in refused]
     if is_evacuated(reader, node):
         return tuple(MoveVmAway(vm=row.id, node=node) for row in _first_to_move(reader, rows, free))
+    rows = [row for row in rows if not lacks_uplink(reader, row.id, node)]
     # After a boot it is usual that a copy has to catch up first, so that is no error to report.
     rows = [row for row in rows if not replicas.uses_replicas(reader, row.id) or _can_return(reader, row, node)]
     return tuple(BringVmBack(vm=row.id, node=node) for row in _first_to_move(reader, rows, free, target=node))

@@ -17,7 +17,7 @@ class EvacuationReconciler:
     """Starts the migrations of a node that is being evacuated, a few at a time, and lets its VMs return afterwards."""
 
     name = "evacuation"
-    watched_tables = ("node_cordon", "vm_migration", "vm_found", "vm_home", "vm", "replica_found")
+    watched_tables = ("node_cordon", "vm_migration", "vm_found", "vm_home", "vm", "replica_found", "lost_uplink")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -10,7 +10,7 @@ import msgspec
 from girginosvm.core.action import Query, action
 from girginosvm.core.errors import Problem
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated
+from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated, lacks_uplink
 from girginosvm.features.migration.handover import can_hand_over
 from girginosvm.features.migration.start import address_conflict, group_members, migration_request, space_needed
 from girginosvm.features.needed_copies import DependentVm, vms_that_need
@@ -232,6 +232,8 @@ class _Planner:
             return _no_node(tuple(found for found in result.candidates if found.code != "elsewhere"))
         if reason := address_conflict(self._reader, row.id, result.node):
             return _Reason(code="address-taken", detail=str(reason))
+        if target and lacks_uplink(self._reader, row.id, target):
+            return _Reason(code="network-unavailable", detail="a network of the VM has no link on this node")
         if failure := _recent_failure(self._reader, row.id):
             return failure
         self._moved.append(row.id)

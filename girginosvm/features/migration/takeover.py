@@ -13,6 +13,7 @@ def discard_guests(tx: Tx, row: Vm, node: str) -> None:
     """End the migration of a VM that ``node`` takes over, and let each node power off the guest that it still has."""
     vm, old = row.id, row.node
     _leave_copies(tx, row)
+    _end_return(tx, vm, node)
     # A migration may have left a paused guest on the new node. Its memory no longer fits the disks.
     was_moving = tx.execute("DELETE FROM vm_migration WHERE vm = ?", (vm,))
     has_leftover = tx.one("SELECT 1 FROM vm_leftover WHERE vm = ? AND node = ?", (vm, node))
@@ -22,6 +23,12 @@ def discard_guests(tx: Tx, row: Vm, node: str) -> None:
             "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
             (host, vm, row.name, row.generation, LeftoverKind.TAKEN_OVER.value),
         )
+
+
+@since(level=3)
+def _end_return(tx: Tx, vm: str, node: str) -> None:
+    """Forget that a VM was to return to the node that takes it over, so that it stays away after the next failure."""
+    tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (vm, node))
 
 
 @since(level=3)

@@ -114,7 +114,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
     )
     addresses, settings = replication_addresses(reader, vm), context.settings
     second = {copy.node: _with_port_of(addresses[copy.node], copy.address) for copy in copies if copy.node in addresses}
-    disks = volumes_on(reader, vm, context.node, with_spares=not row.removing)
+    disks = volumes_on(reader, vm, context.node, with_spares=not (row.removing or row.is_replaced))
     spec = ReplicaSpec(
         vm=vm,
         node=context.node,

@@ -85,6 +85,21 @@ def test_vm_that_has_failed_over_twice_is_back_already():
     simulate(scenario)
 
 
+def test_request_ends_when_a_failover_brings_the_vm_back():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        await fail_over(cluster, cluster.first, vm)
+        await check_recovery(cluster, vm)
+        cluster.run(FailBack(node=FIRST))
+        for node in (cluster.second, cluster.first):
+            await fail_over(cluster, node, vm)
+            await check_recovery(cluster, vm)
+        await cluster.run_for(40)
+        assert node_of(cluster, vm) == SECOND
+
+    simulate(scenario)
+
+
 def test_former_node_outlasts_the_reboot_of_the_new_one():
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -10,7 +10,7 @@ from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.network.commands import AddNetwork
 from tests.simulation.failover.disk_faults import break_disk, fill_pool
 from tests.simulation.failover.faults import FAULTS, check_recovery
-from tests.simulation.failover.planned_moves import node_of, simulate
+from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
 from tests.support.member_records import FIRST, SECOND
 
 
@@ -47,6 +47,20 @@ def test_vm_migrates_live_with_all_writes(fault, reason):
         await check_recovery(cluster, vm)
         await cluster.run_for(20)
         assert (node_of(cluster, vm), cluster.value("SELECT 1 FROM lost_uplink")) == (SECOND, None)
+
+    simulate(scenario)
+
+
+def test_vm_does_not_return_to_a_host_that_has_booted_without_its_uplink():
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        await Shutdown(cluster.first).finish()
+        pull_cable(cluster.first)
+        cluster.first.start()
+        await cluster.run_for(40)
+        assert (node_of(cluster, vm), len(cluster.engine.event_texts("vm.migrated"))) == (SECOND, 1)
+        plug_cable(cluster.first)
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 20)
 
     simulate(scenario)
 

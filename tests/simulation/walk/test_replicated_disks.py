@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.walk.sequences import run_sequence, step
-from tests.simulation.walk.test_reprotection import protect_with_third_host, roles
+from tests.simulation.walk.test_reprotection import protect_with_third_host, roles, set_sync_percent, state_of, volumes
 
 CHANGES = {
     "AddDisk": {"size_gb": 2},
@@ -156,5 +156,43 @@ def test_standby_node_that_fails_during_a_change_is_replaced_and_cleans_up_when_
         await step(run, "wait", seconds=20)
         await run.do("cause_failover", vm="web")
         assert (run.find_vm("web").node, run.find_vm("web").state) == ("h3", "running")
+
+    run_sequence(sequence)
+
+
+def test_node_that_has_missed_the_removal_of_a_disk_gets_a_fresh_copy():
+    async def sequence(run):
+        await succeed(run, "AddDisk", size_gb=1)
+        await protect_with_third_host(run)
+        run.cluster.node("h2").stop_agent()
+        later = {"DetachDisk": {"number": 1}, "PrepareVm": {"target": "h3"}, "AddDisk": {"size_gb": 2}}
+        for command, fields in later.items():  # the new disk has the number of the former one in DRBD
+            assert await run.do(command, vm="web", **fields) == ""
+            await run.do("wait", seconds=20)
+        assert await run.do("PrepareVm", vm="web", target="h2") == ""
+        run.cluster.node("h2").start()
+        await step(run, "wait", seconds=20)
+        assert (state_of(run), sizes(run), len(volumes(run, "h2"))) == ("protected", [10, 2], 2)
+
+    run_sequence(sequence)
+
+
+def test_fresh_copy_does_not_delete_the_removed_disk_that_its_node_retains(monkeypatch):
+    async def sequence(run):
+        await succeed(run, "AddDisk", size_gb=1)
+        await protect_with_third_host(run)
+        first, second = sorted(volumes(run, "h2"))
+        driver, removed = run.cluster.node("h2").host.volumes, []
+        remove = driver.remove
+        monkeypatch.setattr(driver, "remove", lambda path: removed.append(path) or remove(path))
+        set_sync_percent(run, 40)
+        assert await run.do("DetachDisk", vm="web", number=1) == ""
+        assert await run.do("PrepareVm", vm="web", target="h3") == ""
+        await run.do("wait", seconds=20)
+        assert await run.do("PrepareVm", vm="web", target="h2") == ""
+        set_sync_percent(run, 100)
+        await step(run, "wait", seconds=20)
+        assert (removed, sorted(volumes(run, "h2"))) == ([first], [first, second])
+        assert ("h2", 1) in retained(run)
 
     run_sequence(sequence)

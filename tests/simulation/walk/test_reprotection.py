@@ -173,6 +173,21 @@ def test_copy_that_a_user_has_taken_a_vm_from_is_retained():
     run_sequence(sequence)
 
 
+def test_vm_no_longer_returns_to_a_node_whose_copy_was_replaced():
+    async def sequence(run):
+        await protect_with_third_host(run)
+        await step(run, "BeginMaintenance", node="h1")
+        await step(run, "wait", seconds=10)
+        await step(run, "PrepareVm", vm="web", target="h3")
+        await step(run, "EndMaintenance", node="h1")
+        for action, node in (("BeginMaintenance", "h3"), ("EndMaintenance", "h2")):
+            await step(run, action, node="h2")
+            await step(run, "wait", seconds=10)
+            assert run.find_vm("web").node == node
+
+    run_sequence(sequence)
+
+
 class ReplacingWalk(Walk):
     """Each step begins with a new copy of a replicated VM, whose resync may last until the end of the step."""
 

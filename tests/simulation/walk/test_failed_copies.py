@@ -28,8 +28,8 @@ def test_command_loses_no_write_whether_or_not_a_failed_copy_is_reported_yet(com
 def test_vm_keeps_its_old_disk_if_both_new_copies_fail_during_ha_prepare():
     async def sequence(run):
         await run.do("PrepareVm", vm="web")
-        for node, seconds in (("h2", 0.3), ("h1", 1)):
-            await run.do("wait", seconds=seconds)
+        for node in ("h2", "h1"):  # both copies exist after 0.3 s, and the VM would switch to them after 0.9 s
+            await run.do("wait", seconds=0.3)
             await run.do("break_disks", node=node)
         await run.do("wait", seconds=3)
         assert run.find_vm("web").disks[0].path.endswith(".qcow2")

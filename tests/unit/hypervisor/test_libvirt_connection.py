@@ -70,6 +70,11 @@ async def test_question_that_got_stuck_is_asked_again(monkeypatch: pytest.Monkey
 
 
 def test_unreadable_domain_does_not_hide_others() -> None:
+    def no_metadata(*_: object) -> str:
+        error = libvirt.libvirtError("metadata not found")
+        error.err = (libvirt.VIR_ERR_NO_DOMAIN_METADATA,)
+        raise error
+
     def domain(number: int, text: str | Exception) -> Any:
         def described(_: int) -> str:
             if isinstance(text, Exception):
@@ -83,6 +88,7 @@ def test_unreadable_domain_does_not_hide_others() -> None:
             controlInfo=lambda: (libvirt.VIR_DOMAIN_CONTROL_OK, 0, 0),
             isPersistent=lambda: 1,
             XMLDesc=described,
+            metadata=no_metadata,
         )
 
     whole = "<domain type='qemu'><uuid>id0</uuid><name>d0</name></domain>"

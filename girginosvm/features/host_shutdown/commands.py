@@ -62,7 +62,7 @@ class MoveBeforeShutdown(Command, frozen=True, kw_only=True):
 
 
 @action(
-    "DELETE /v1/nodes/{node}/host-shutdown",
+    "POST /v1/nodes/{node}/host-shutdown/end",
     permission="node.report",
     summary="Report that a host is back after its shutdown",
     audit="report that the host of node {node} is back",

@@ -25,13 +25,13 @@ _TIMEOUT_S = 240
 
 
 class KernelCluster(Startable):
-    """The nodes h1 and h2, and a witness on the switch. ``api`` is that of the witness, which is not emulated."""
+    """The nodes from h1 on, and a witness on the switch. ``api`` is that of the witness, which is not emulated."""
 
-    def __init__(self, kind: type[DrbdNode] = SplitNode) -> None:
+    def __init__(self, kind: type[DrbdNode] = SplitNode, *, node_count: int = 2) -> None:
         self._state = Path(tempfile.mkdtemp(prefix="gvm-drbd-", dir="/var/tmp"))
         self._state.chmod(0o711)
         self.switch = ReplicationSwitch(self._state / "switch")
-        self.nodes = {f"h{number}": kind(self._state, self.switch, number) for number in (1, 2)}
+        self.nodes = {f"h{number}": kind(self._state, self.switch, number) for number in range(1, node_count + 1)}
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
         self._witness: subprocess.Popen[bytes] | None = None
@@ -49,7 +49,7 @@ class KernelCluster(Startable):
         center = f"https://{first.host.address}:1996"
         joining: tuple[tuple[Callable[..., Any], str, dict[str, bool]], ...] = (
             (self._call_witness, "/v1/witness", {}),
-            (self.nodes["h2"].call, "/v1/membership/join", {"confirm": True}),
+            *((node.call, "/v1/membership/join", {"confirm": True}) for node in list(self.nodes.values())[1:]),
         )
         for number, (call, path, options) in enumerate(joining, 2):
             token = first.call("POST", "/v1/membership/tokens", {})["token"]

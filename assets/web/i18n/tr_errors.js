@@ -488,7 +488,7 @@ export default {
   "cannot read the screenshot: node {name}, which has it, is unreachable": "ekran görüntüsü okunamıyor: görüntünün bulunduğu {name} düğümüne erişilemiyor",
   "there is no screenshot of VM {name}: its node could not save one": "{name} sanal makinesinin ekran görüntüsü yok: düğümü görüntüyü kaydedemedi",
   "there is no screenshot of VM {name}: its probe has never reset it": "{name} sanal makinesinin ekran görüntüsü yok: yoklama onu hiç sıfırlamadı",
-  "{probe} is no probe: use tcp:PORT with a port from 1 to 65535, agent or off": "{probe} geçerli bir yoklama değil: 1 ile 65535 arasında bir portla tcp:PORT, agent ya da off kullanın",
+  "{probe} is not a valid probe: use tcp:PORT with a port from 1 to 65535, agent or off": "{probe} geçerli bir yoklama değil: 1 ile 65535 arasında bir portla tcp:PORT, agent ya da off kullanın",
   "cannot read the load: node {name}, which measures it, is unreachable": "yük okunamıyor: ölçümü yapan {name} düğümüne erişilemiyor",
   // features/migration
   "cannot open the connection for a migration: {detail}": "taşıma bağlantısı açılamıyor: {detail}",

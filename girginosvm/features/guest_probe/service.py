@@ -33,7 +33,7 @@ def check_probe(probe: str) -> None:
     match = _PROBE.fullmatch(probe)
     if match is None or int(match[1] or 0) > _MAX_PORT:
         detail = phrase(
-            "{probe} is no probe: use tcp:PORT with a port from 1 to 65535, agent or off", probe=repr(probe)
+            "{probe} is not a valid probe: use tcp:PORT with a port from 1 to 65535, agent or off", probe=repr(probe)
         )
         raise Invalid("body-invalid", detail, errors=(field_error("/probe", detail),))
 

@@ -78,7 +78,7 @@ class ArmHa(Command, frozen=True, kw_only=True):
     ] = ""
 
     def validate(self) -> None:
-        """Raise Invalid if ``dead_after`` or ``replace_after`` is no time."""
+        """Raise Invalid if ``dead_after`` or ``replace_after`` is not a valid duration."""
         for name, parse in (("dead_after", parse_dead_after_ms), ("replace_after", parse_replace_after_s)):
             try:
                 if text := getattr(self, name):

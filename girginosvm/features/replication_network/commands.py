@@ -48,7 +48,7 @@ def vms_to_reconnect(db: Reader | Tx, node: str, address: str) -> list[str]:
     levels=(3,),
 )
 class ReportReplicationAddress(Command, frozen=True, kw_only=True):
-    """A VM whose copies have to connect anew loses its protection until they have. The answer is their number."""
+    """A VM whose copies have to reconnect is unprotected until they are connected. The answer is their number."""
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     address: Annotated[str, field("IP address; empty: none.", max_length=64)] = ""

@@ -175,7 +175,7 @@ async def test_outdated_request_for_a_reset_has_no_effect(node: Node, change: di
 
 @pytest.mark.parametrize("probe", ["", "tcp", "tcp:", "tcp:0", "tcp:65536", "tcp:22\n", "udp:53", "22", "tcp:２２"])
 def test_text_that_names_no_probe_is_refused(probe: str) -> None:
-    with pytest.raises(Invalid, match="is no probe"):
+    with pytest.raises(Invalid, match="is not a valid probe"):
         ChangeHaSettings(vm="web", probe=probe).validate()
 
 

@@ -224,6 +224,13 @@ def plan(
     return (*_plan_connection(desired, observed, state, now_ms), *promotion)
 
 
+def plan_opening(desired: DesiredReplica, lease: ObservedLease, now_ms: int) -> tuple[Step, ...]:
+    """Open the interfaces of this node's VM if the last grant has ended. This needs no look at DRBD, which is slow."""
+    if lease.spec is None or not lease.spec.closed or not desired.has_vm or desired.is_removed:
+        return ()
+    return () if must_be_closed(desired, None, lease, now_ms) else (SetLease(lease.spec.role),)
+
+
 def _has_old_connection(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> bool:
     """Return whether the primary is about to connect to another node or address. No protection begins before that."""
     if not observed.primary:

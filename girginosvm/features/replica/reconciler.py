@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
@@ -76,6 +75,7 @@ class ReplicaReconciler:
         self._context = context
         self._states: dict[str, LocalState] = {}
         self._problems: dict[str, Problem] = {}
+        self._openings_ms: list[int] = []
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one while something changes without an event."""
@@ -88,9 +88,16 @@ class ReplicaReconciler:
         for subject, follow in (("events", self._follow_events), ("leases", self._follow_leases)):
             if subject not in active:
                 queue.submit(subject, follow)
-        observed = await self._observe(rows, queue)
+        observation = asyncio.ensure_future(self._observe(rows, queue))
+        try:
+            while await self._opening_is_due_before(observation):
+                active |= await self._open_interfaces(rows, active, queue)
+            observed = await observation
+        finally:
+            observation.cancel()
         leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
-        waits_s: list[float] = []
+        self._openings_ms = _openings_ms(rows, leases, now_ms)
+        waits_s = [(opening_ms - now_ms) / 1000 for opening_ms in self._openings_ms]
         for desired in rows.desired:
             with queue.isolate(f"VM {desired.name}"):
                 vm = desired.spec.vm
@@ -114,8 +121,32 @@ class ReplicaReconciler:
                         self._problems.pop(vm, None)
                 problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
                 self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue)
-                waits_s += _waits_s(desired, replica, lease, state, now_ms)
+                is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
+                if is_changing or now_ms < state.next_reconnect_ms:  # there may be no event
+                    waits_s.append(_CHECK_INTERVAL_S)
         return min(waits_s, default=None)
+
+    async def _opening_is_due_before(self, observation: asyncio.Future[dict[str, ObservedReplica]]) -> bool:
+        """Wait until DRBD has answered, or until the closed interfaces of a VM may open. Returns whether they may."""
+        if not self._openings_ms:
+            return False
+        left_ms = min(self._openings_ms) - self._context.clock.monotonic_ms()
+        await asyncio.wait([observation], timeout=max(0, left_ms) / 1000)
+        return not observation.done()
+
+    async def _open_interfaces(self, rows: ReplicaRows, active: frozenset[str], queue: WorkQueue) -> set[str]:
+        """Start a task for each VM whose wait after a takeover has ended. Returns their IDs."""
+        leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
+        self._openings_ms = _openings_ms(rows, leases, now_ms)
+        opened = set()
+        for desired in rows.desired:
+            vm = desired.spec.vm
+            steps = plans.plan_opening(desired, leases.get(vm, ObservedLease()), now_ms)
+            if steps and vm in self._states and vm not in active:
+                self._states[vm].planned = steps
+                queue.submit(vm, partial(self._run, desired, steps))
+                opened.add(vm)
+        return opened
 
     async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
         """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
@@ -199,15 +230,11 @@ class ReplicaReconciler:
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 
-def _waits_s(
-    desired: DesiredReplica, replica: ObservedReplica | None, lease: ObservedLease, state: LocalState, now_ms: int
-) -> Iterator[float]:
-    """Yield the seconds after which a copy needs another round, although there may be no event."""
-    is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
-    if is_changing or now_ms < state.next_reconnect_ms:
-        yield _CHECK_INTERVAL_S
-    if desired.has_vm and (left_ms := plans.granted_left_ms(desired, lease, now_ms)) > 0:
-        yield left_ms / 1000
+def _openings_ms(rows: ReplicaRows, leases: dict[str, ObservedLease], now_ms: int) -> list[int]:
+    """Return the times at which the last grants end that this node has given for VMs that are now its own."""
+    own = (desired for desired in rows.desired if desired.has_vm)
+    left = (plans.granted_left_ms(desired, leases.get(desired.spec.vm, ObservedLease()), now_ms) for desired in own)
+    return [now_ms + left_ms for left_ms in left if left_ms > 0]
 
 
 def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: int) -> LocalState:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 import pytest
@@ -17,6 +18,7 @@ from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.replica import plan
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
+from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.simulation.failover.simulated_node import CLOCK_ERROR
@@ -123,6 +125,24 @@ def test_interfaces_open_on_a_host_that_cannot_protect_the_vm():
         await take_over(cluster, vm)
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 8)
         assert not cluster.is_protected(vm)
+
+    simulate(scenario)
+
+
+def test_interfaces_open_without_a_look_at_drbd(monkeypatch):
+    async def scenario(cluster):
+        (vm,) = await fail_host("first-isolated", 1, cluster)
+        observe = FakeReplicas.observe
+
+        async def observe_slowly(self):
+            await asyncio.sleep(30)
+            return await observe(self)
+
+        await cluster.run_for(2.5)
+        monkeypatch.setattr(FakeReplicas, "observe", observe_slowly)
+        assert not cluster.second.open_taps(vm)
+        await cluster.wait_until(lambda: last_decision(cluster).network_open_at, 3)
+        assert cluster.answering(vm) == [cluster.second]
 
     simulate(scenario)
 

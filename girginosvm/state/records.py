@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 import apsw
 import msgspec
@@ -22,11 +21,6 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 
 R = TypeVar("R", bound=Record)
-
-# msgspec (0.22) prepares a struct type at its first use, and lets other threads see the unfinished result, which ends
-# the process with a segmentation fault. So the first use of each kind of record holds this lock.
-_FIRST_USE: Final = threading.Lock()
-_used_kinds: Final[set[type[Record]]] = set()
 
 
 class Database:
@@ -81,9 +75,4 @@ class Database:
 
 def to_record(kind: type[R], row: Row) -> R:
     """Convert a row to a record. SQLite has no booleans, so 0 and 1 become those where the field is a ``bool``."""
-    if kind in _used_kinds:
-        return msgspec.convert(row, kind, strict=False)
-    with _FIRST_USE:
-        record = msgspec.convert(row, kind, strict=False)
-        _used_kinds.add(kind)
-        return record
+    return msgspec.convert(row, kind, strict=False)

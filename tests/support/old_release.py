@@ -1,0 +1,49 @@
+"""Unpacks release 0.2.0 from the history of the repository, to run it beside this release on fake hosts."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+from tests.support.node_processes import REPO
+
+RELEASE, LEVEL, COMMIT = "0.2.0", 2, "81cbd59ad520cd5b4e2fa205572709614168fa8d"
+FAKES = "girginosvm/hypervisor/fake"
+
+# An upgrade does not change the kernel. So the old fake driver gets today's simulated DRBD, with these changes.
+_FAKE_DRIVER_CHANGES = {
+    "ReplicaLink(spec.vm, spec.port)": "ReplicaLink(spec.vm)",
+    "copy.secret = True, True, spec.secret": (
+        'copy.link = True, True, f"{spec.secret} {spec.port} {sorted((n.id, n.address) for n in spec.nodes)}"'
+    ),
+    """copy.wanted_bytes = sum(disk.size_bytes for disk in spec.disks)
+            if len(spec.nodes) == 1 or not copy.size_bytes:
+                copy.size_bytes = max(copy.size_bytes, copy.wanted_bytes)
+""": "copy.sizes = copy.room = {disk.number: disk.size_bytes for disk in spec.disks}\n",
+    "size_bytes=copy.size_bytes,\n": "size_bytes=sum(copy.sizes.values()),\n",
+    """resource.begin_generation(spec.node)
+            for copy in copies:
+                copy.disk = UP_TO_DATE
+""": """for copy in copies:
+                copy.disk = UP_TO_DATE
+            resource.begin_generation(spec.node)
+""",
+}
+
+
+def unpack_old_release(directory: Path) -> list[str]:
+    """Unpack the release into a new directory, and return the ``prefix`` with which a ``Node`` runs it."""
+    directory.mkdir()
+    command = ["git", "archive", COMMIT, "girginosvm", "assets", "docs"]
+    archive = subprocess.run(command, cwd=REPO, capture_output=True, check=False)
+    assert archive.returncode == 0, f"this needs a clone with the whole history: {archive.stderr.decode()}"
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    shutil.copy(REPO / FAKES / "replica_link.py", directory / FAKES)
+    driver = directory / FAKES / "replicas.py"
+    source = driver.read_text()
+    for old, new in _FAKE_DRIVER_CHANGES.items():
+        assert source.count(old) == 1, old
+        source = source.replace(old, new)
+    driver.write_text(source)
+    return ["env", f"--chdir={directory}", f"PYTHONPATH={directory}", "PYTHONDONTWRITEBYTECODE="]

@@ -2,22 +2,38 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
+
+# The time that suits bonds with LACP.
+_LACP_DEAD_AFTER_MS: Final = 5000
 
 
 def result_notes(command: str, result: Any) -> list[str]:
     """Return the paragraphs that follow the result of a command on stderr."""
-    if command != "ha arm" or not isinstance(result, dict) or "dead_after_ms" not in result:
+    if not isinstance(result, dict):
         return []
+    if command == "ha arm" and "dead_after_ms" in result:
+        return _arm_notes(result)
+    if command == "ha what-if" and result.get("quorum") and not result.get("spare_vote"):
+        return [
+            "No vote would be spare afterwards: one more failure would end the quorum, so no VM would be protected "
+            "until enough voting nodes are online again."
+        ]
+    return []
+
+
+def _arm_notes(result: dict[str, Any]) -> list[str]:
     if not result["dead_after_ms"]:
         return [
             f"Fast failover is off: the VMs of a failed host start after {result['stale_after_s']} s, and their guests "
             "then have to boot. Switch it on with --dead-after 800ms."
         ]
     silence = f"{result['dead_after_ms'] / 1000:g} s"
+    gap = f"A gap in the network looks the same: a host that is cut off for {silence} has its VMs restarted."
+    if result["dead_after_ms"] < _LACP_DEAD_AFTER_MS:
+        gap += " A bond with LACP can take 3 s to change its link; use --dead-after 5s there, or --dead-after off."
     return [
         f"A host counts as failed after {silence} of silence. Its VMs then start on their standby nodes, get their "
         f"network {result['lease_wait_ms'] / 1000:g} s after the failure or later, and their guests have to boot.",
-        f"A gap in the network looks the same: a host that is cut off for {silence} has its VMs restarted. A bond with "
-        "LACP can take 3 s to change its link; use --dead-after 5s there, or --dead-after off.",
+        gap,
     ]

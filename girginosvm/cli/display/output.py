@@ -27,6 +27,8 @@ _UNITS: Final = (("_mb", MIB), ("_gb", GIB), ("_bytes", 1))
 KIND_TITLES: Final = {"vm.destroy": "vm.delete"}
 # Fields whose released names would mislead as titles.
 _TITLES: Final = {"memory_used_mb": "memory_provisioned"}
+# Times whose 0 means never, and not at once. Their options call that `off`.
+_OFF_AT_ZERO: Final = ("dead_after_ms", "replace_after_s")
 # Nested lists of texts that do not fit into a table: the columns before the text, the text, and the line below it.
 _TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
     "checks": (("state", "name"), "says", "next"),
@@ -113,7 +115,7 @@ def write(
     elif form == "csv":
         _csv(rows if rows is not None else [value], columns, out, terminal, with_titles=with_titles)
     elif rows is not None:
-        rows = [_mark_later_size(_mark_stale(row)) for row in rows]
+        rows = [_mark_later_size(_mark_stale(_mark_stale_copy(row))) for row in rows]
         _table(rows, columns or _scalar_columns(rows), out, terminal, may_drop=may_drop)
     else:
         _write_fields(_drop_message_parts(_mark_later_size(_mark_stale(value))), out, terminal)
@@ -153,6 +155,14 @@ def _mark_stale(value: Any) -> Any:
     if "seen_at" in value:  # a node; programs get the released name of the state
         return {**value, "state": "unreachable"} if value.get("state") == "silent" else value
     return {**value, "state": f"was {value['state']}"} if "state" in value else value
+
+
+def _mark_stale_copy(row: Any) -> Any:
+    """Mark the state of a copy of replicated disks as past if its node is unreachable: it may have missed writes."""
+    if not isinstance(row, dict) or row.get("connection") != "unknown" or "disk" not in row:
+        return row
+    disk = row["disk"] if row["disk"] == "outdated" else f"was {row['disk']}"
+    return {**row, "disk": disk, "synced_percent": None, "changed_bytes": None}
 
 
 def _mark_later_size(value: Any) -> Any:
@@ -198,7 +208,7 @@ def format_cell(name: str, value: Any) -> str:
         for ending, unit in _UNITS:
             if name.endswith(ending):
                 return format_size(value * unit)
-        return str(value)
+        return "off" if value == 0 and name in _OFF_AT_ZERO else str(value)
     if isinstance(value, (list, tuple)):
         return ", ".join(format_cell("", item) for item in value)
     if isinstance(value, dict):

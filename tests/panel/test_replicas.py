@@ -219,7 +219,7 @@ def test_time_until_a_copy_is_replaced_is_set(open_page: Any, daemon: Any) -> No
     replicate(daemon, ON_N1, "n3")
     page = open_page("#/replicas")
     page.locator(".failover-header .tabs a[href$='/nodes']").click()
-    page.get_by_role("button", name="Change time…").click()
+    page.get_by_role("button", name="Change replacement time…").click()
     dialog = page.get_by_role("alertdialog")
     dialog.get_by_label("Minutes").fill("45")
     expect(dialog).to_contain_text("--replace-after 45m")

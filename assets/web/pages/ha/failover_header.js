@@ -50,7 +50,7 @@ function switchedText({ switched_at: at, switched_by: actor }) {
 function replacementLine({ replace_after_s: seconds }) {
   const text = seconds ? t("failover.replace-after", { n: number(Math.round(seconds / 60)) }) : t("failover.replace-never");
   const props = { type: "button", class: "btn compact", onclick: setReplaceAfter };
-  return h("p", { class: "muted" }, text, " ", writeButton(h("button", props, t("ha.replace-after")), "ha.arm"));
+  return h("p", { class: "replacement" }, h("span", {}, text), writeButton(h("button", props, t("ha.replace-after")), "ha.arm"));
 }
 
 function counts() {
@@ -93,8 +93,8 @@ function headerContent(currentTab) {
       policy && [badge(policy.armed ? "armed" : "disarmed"), switchButton(policy)],
     ),
     policy?.switched_at && h("p", { class: "muted" }, switchedText(policy)),
-    policy?.armed && currentTab === "nodes" && replacementLine(policy),
     policy?.armed && detectionLine(policy),
+    policy?.armed && currentTab === "nodes" && replacementLine(policy),
     loadState("protections").loaded && h("p", { class: "counts" }, counts()),
     h("ul", { class: "worst-cases" }, worstCases()),
     problem && h("div", { class: "form-error", role: "alert" }, shape("fault"), h("p", {}, problem.message)),

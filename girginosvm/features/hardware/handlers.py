@@ -16,6 +16,7 @@ from girginosvm.features.disk_change.handlers import wait_for_image_on_standby
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
+from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.host_state import current_taps
@@ -108,6 +109,7 @@ async def _has_interface(work: TaskContext, task: AttachInterfaceTask) -> bool:
 
 
 async def _detach_interface(work: TaskContext, task: DetachInterfaceTask) -> None:
+    await wait_for_old_guest(work.node, work.vm.id)  # the end of the task frees the addresses
     await _update(work, replace(work.vm, nics=tuple(nic for nic in work.vm.nics if nic.mac != task.mac)))
 
 

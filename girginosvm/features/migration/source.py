@@ -21,7 +21,6 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
-from girginosvm.features.closed_interfaces import wait_for_old_guest
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
@@ -48,6 +47,7 @@ from girginosvm.features.migration.waits import (
     until_first_ends,
 )
 from girginosvm.features.pinning.service import tunings_on
+from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready, why_not_released
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm

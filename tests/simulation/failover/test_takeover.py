@@ -9,20 +9,21 @@ import pytest
 
 from girginosvm.features.ha.commands import UnprepareVm
 from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, PauseFailover
+from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, PauseFailover, ReportHaSettings
 from girginosvm.features.ha.queries import ListDecisions
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.migration import source
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.replica import plan
+from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.simulation.failover.simulated_node import CLOCK_ERROR
-from tests.support.member_records import FIRST, SECOND
+from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.node_records import add_node
 
 MANY = [3, pytest.param(50, marks=pytest.mark.soak)]
@@ -395,6 +396,69 @@ def test_deletion_frees_no_address_that_the_old_guest_still_uses():
         cluster.run(DestroyVm(vm=vm, force=True, purge=True))
         await cluster.wait_until(lambda: not cluster.addresses(vm), 10)
         assert cluster.answering(vm) == []
+
+    simulate(scenario)
+
+
+def destroy(vm):
+    return DestroyVm(vm=vm, force=True, purge=True)
+
+
+async def free_address(cluster, vm, request):
+    cluster.run(request)
+    await cluster.wait_until(lambda: not cluster.addresses(vm), 90)
+    assert cluster.first not in cluster.answering(vm)
+
+
+def test_removal_of_an_interface_frees_no_address_that_the_old_guest_still_uses():
+    async def scenario(cluster):
+        (vm,) = await create_vms(cluster)
+        isolate(cluster.first)
+        await take_over(cluster, vm)
+        await cluster.wait_until(lambda: last_decision(cluster).running_at, 1)
+        await free_address(cluster, vm, RemoveInterface(vm=vm, number=0))
+
+    simulate(scenario)
+
+
+def test_deletion_waits_for_leases_that_are_granted_after_it_has_begun():
+    async def scenario(cluster):
+        (vm,) = await create_vms(cluster)
+
+        def break_drbd():  # so the standby node goes on granting
+            if cluster.steps[-1].endswith("DecideFailover"):
+                cluster.second.state.broken = ("replicas.observe",)
+
+        cluster.on_step = break_drbd
+        FAULTS["first-raft-link"](cluster)
+        cluster.second.accuse(cluster.first)
+        await cluster.wait_until(lambda: cluster.reasons(vm), 2)
+        cluster.run(destroy(vm))
+        await cluster.run_for(3)
+        cluster.second.state.broken = ()
+        await cluster.run_for(0.25)
+        await cluster.wait_until(lambda: not cluster.addresses(vm), 90)
+        assert cluster.answering(vm) == []
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("broken", [(), ("replicas.ensure",)], ids=["closed", "no-lease"])
+def test_deletion_after_a_boot_waits_as_long_as_the_policy_of_the_cluster_says(broken):
+    async def scenario(cluster):
+        (vm,) = await create_vms(cluster)
+        cluster.run(ReportHaSettings(node=THIRD, policy=Policy(stale_after_s=60)))
+        await cluster.run_for(10)
+        FAULTS["first-log-stalled"](cluster)  # so it keeps its long lease
+        cluster.run(ArmHa(dead_after="800ms"))
+        await cluster.run_for(2)
+        isolate(cluster.first)
+        await take_over(cluster, vm)
+        cluster.second.lose_power()
+        cluster.second.state.broken = broken
+        cluster.second.start()
+        await cluster.run_for(2)
+        await free_address(cluster, vm, destroy(vm))
 
     simulate(scenario)
 

@@ -11,9 +11,9 @@ from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.closed_interfaces import wait_for_old_guest
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
+from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.uefi import transfer as uefi
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans

@@ -27,6 +27,7 @@ export default {
   "placed.cpu-features": "konuğun başlatıldığı işlemcinin şu özelliklerine sahip değil: {features}",
   "placed.more-cpu-incompatible": "işlemcisi veya QEMU sürümü uygun olmayan başka düğümler: {count}",
   "placed.tpm": "sanal TPM sağlayamıyor: swtpm kurulu değil",
+  "placed.network-no-link": "{network} ağında bağlantısı yok",
   "placed.network-faulty": "{network} ağını kuramıyor: {why}",
   "placed.network-elsewhere": "{network} ağına bağlı değil",
   "placed.more-network-unavailable": "ağa bağlı olmayan başka düğümler: {count}",

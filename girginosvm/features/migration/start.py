@@ -17,6 +17,7 @@ from girginosvm.features.migration.handover import begin_handover, can_hand_over
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.features.node.placement_types import GroupMembers, PlacementRequest, PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
@@ -70,6 +71,21 @@ def placement_request(
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = processors.guest_processor(db, row) if live else None
     return with_processor(db, request, processors.get_settings(db, row.id), guest)
+
+
+def _with_uplinks(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
+    """Exclude the nodes on which a VM would lose the link of a network."""
+    lost = db.mapping(
+        "SELECT u.node, min(network.name) FROM vm_nic n JOIN network ON network.id = n.network "
+        "JOIN lost_uplink u ON u.bridge = network.bridge WHERE n.vm = ? "
+        "AND u.bridge NOT IN (SELECT bridge FROM lost_uplink WHERE node = ?) GROUP BY u.node ORDER BY u.node",
+        (row.id, row.node),
+    )
+    reasons = {
+        node: ("network-unavailable", PlacementMessage("network-no-link", {"network": name}))
+        for node, name in lost.items()
+    }
+    return msgspec.structs.replace(request, excluded={**reasons, **request.excluded})
 
 
 def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
@@ -136,6 +152,8 @@ def migration_request(
     if replicas.uses_replicas(reader, row.id):
         target = _other_replica(reader, row, target=target, pool="")
     request = placement_request(reader, row, target=target, live=not can_hand_over(reader, row))
+    if not uses_reserve:
+        request = _with_uplinks(reader, row, request)
     return msgspec.structs.replace(
         request, reserved=_reserved(reader, row, target, uses_reserve=uses_reserve, moved=moved)
     )
@@ -166,9 +184,12 @@ def place(
     target: str = "",
     pool: str = "",
     live: bool = True,
+    keeps_uplinks: bool = False,
 ) -> PlacementResult:
     """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
     request = placement_request(tx, row, target=target, pool=pool, live=live)
+    if keeps_uplinks:
+        request = _with_uplinks(tx, row, request)
     request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
     return nodes.place(tx, msgspec.structs.replace(request, reserved=reserved), pools, members)
 
@@ -186,7 +207,8 @@ def start_migration(
     """Start the migration of a running VM, or the handover of a replicated one that is off, after all checks.
 
     Without ``target`` the cluster chooses the node. Memory and space are reserved there. ``uses_reserve`` is for a
-    move in place of a failover: a replicated VM may then take all memory that its standby node keeps for failovers.
+    move in place of a failover: a replicated VM may then take all memory that its standby node keeps for failovers,
+    and may go there although one of its networks has no link, since it cannot stay.
     """
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
@@ -204,7 +226,14 @@ def start_migration(
         target = _other_replica(tx, row, target=target, pool=pool)
     reserved = _reserved(tx, row, target, uses_reserve=uses_reserve)
     placement = place(
-        tx, row, group_members(tx, row), reserved=reserved, target=target, pool=pool, live=not is_handover
+        tx,
+        row,
+        group_members(tx, row),
+        reserved=reserved,
+        target=target,
+        pool=pool,
+        live=not is_handover,
+        keeps_uplinks=not uses_reserve,
     )
     target = placement.node
     pinnings.book(tx, vm, target, pinnings.demand_of(tx, row))

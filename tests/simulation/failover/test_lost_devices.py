@@ -7,7 +7,9 @@ import pytest
 from girginosvm.features.failback import reconciler
 from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.node.commands import BeginMaintenance
 from tests.simulation.failover.disk_faults import break_disk, fill_pool
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
@@ -61,6 +63,43 @@ def test_vm_does_not_return_to_a_host_that_has_booted_without_its_uplink():
         assert (node_of(cluster, vm), len(cluster.engine.event_texts("vm.migrated"))) == (SECOND, 1)
         plug_cable(cluster.first)
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 20)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda cluster: plug_cable(cluster.second), lambda cluster: pull_cable(cluster.first)],
+    ids=["link-is-back", "nothing-to-lose"],
+)
+def test_evacuation_does_not_take_the_uplink_from_a_vm(change):
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        pull_cable(cluster.second)
+        await cluster.run_for(3)
+        cluster.run(BeginMaintenance(node=FIRST))
+        await cluster.run_for(10)
+        assert node_of(cluster, vm) == FIRST
+        (item,) = ShowEvacuation(node=FIRST).fetch(cluster.engine.reader).items
+        assert (item.state, item.code, "no link" in item.detail) == ("stays", "network-unavailable", True)
+        change(cluster)
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 40)
+
+    simulate(scenario)
+
+
+def test_guest_outlives_the_reboot_of_its_host_on_a_standby_node_without_uplink():
+    """It would have no network on its own host either."""
+
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        pull_cable(cluster.second)
+        await cluster.run_for(3)
+        shutdown = Shutdown(cluster.first)
+        await shutdown.finish()
+        assert (shutdown.ended, node_of(cluster, vm)) == ([], SECOND)
+        cluster.first.start()
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 40)
 
     simulate(scenario)
 

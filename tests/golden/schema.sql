@@ -433,7 +433,7 @@ CREATE TRIGGER home_copy_replaced AFTER INSERT ON replica_replaced BEGIN
   DELETE FROM vm_home WHERE vm = new.vm AND node = new.node;
 END;
 CREATE TABLE replica_replaced (
-  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, secret TEXT NOT NULL, waits INTEGER NOT NULL,
+  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, secret TEXT NOT NULL, waits INTEGER NOT NULL, sizes TEXT,
   PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER failback_vm_deleted AFTER DELETE ON replica_set BEGIN

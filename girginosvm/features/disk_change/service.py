@@ -130,14 +130,15 @@ def give_to_vm(tx: Tx, part: DiskChange, number: int, *, image_format: str = "")
 def take_from_vm(tx: Tx, vm: Vm, number: int, *, purge: bool, is_current: bool) -> None:
     """Remove a disk that no guest uses. Without ``purge`` the VM's node retains its copy, and so does the standby node
     unless the former ``is_current``. A replaced copy loses the disk too, and retains it if the copy is retained."""
-    disk = replica_disks.get_disk(tx, vm.id, number)
     replicas.end_protection(tx, vm.id)  # no failover may meet a volume that is half removed
-    rows.delete_disk(tx, vm.id, number)
-    replica_disks.delete_disk(tx, vm.id, number)
     current = replicas.replica_nodes(tx, vm.id)
     for node, is_retained in tx.mapping("SELECT node, keeps FROM replica WHERE vm = ? ORDER BY node", (vm.id,)).items():
         keeps = not purge and (node == vm.node or bool(is_retained) or (node in current and not is_current))
-        _insert(tx, vm, node, disk, step="release", booked_bytes=disk.size_bytes, keeps=keeps)
+        for disk in replica_disks.disks_in_copy(tx, vm.id, node):
+            if disk.n == number:
+                _insert(tx, vm, node, disk, step="release", booked_bytes=disk.size_bytes, keeps=keeps)
+    rows.delete_disk(tx, vm.id, number)
+    replica_disks.delete_disk(tx, vm.id, number)
 
 
 def give_up(tx: Tx, vm: str) -> None:

@@ -44,6 +44,17 @@ def disks_of(db: Database, vm: str) -> list[ReplicatedDisk]:
     return db.load(ReplicatedDisk, "SELECT * FROM replica_disk WHERE vm = ? ORDER BY n", (vm,))
 
 
+def disks_in_copy(db: Database, vm: str, node: str) -> list[ReplicatedDisk]:
+    """Return those disks of a VM that the copy on a node has, with their sizes there. A replaced copy has missed the
+    later changes."""
+    sql = "SELECT sizes FROM replica_replaced JOIN replica USING (vm, node) WHERE vm = ? AND node = ? AND removing"
+    disks, stored = disks_of(db, vm), db.value(sql, (vm, node))
+    if stored is None:
+        return disks
+    sizes = msgspec.json.decode(stored, type=dict[str, int])
+    return [msgspec.structs.replace(disk, size_bytes=sizes[disk.backing]) for disk in disks if disk.backing in sizes]
+
+
 def get_disk(db: Database, vm: str, number: int) -> ReplicatedDisk:
     """Return a replicated disk that is known to exist."""
     return next(disk for disk in disks_of(db, vm) if disk.n == number)

@@ -7,6 +7,8 @@ node has let go of the old one, and if a user needs it because the new one has n
 
 from __future__ import annotations
 
+import msgspec
+
 from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
@@ -14,7 +16,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import legacy
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.replica.disks import request_iso
+from girginosvm.features.replica.disks import disks_of, request_iso
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
@@ -130,8 +132,10 @@ def _retire_standby(tx: Tx, vm: VmView) -> None:
     if tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND discards = ?", copy):
         tx.execute("DELETE FROM replica_diverged WHERE vm = ? AND node = ?", copy)
     tx.execute("UPDATE replica SET removing = 1, keeps = created WHERE vm = ? AND node = ?", copy)
+    sizes = msgspec.json.encode({disk.backing: disk.size_bytes for disk in disks_of(tx, vm.id)}).decode()
     tx.execute(
-        "INSERT OR REPLACE INTO replica_replaced SELECT vm, ?2, port, secret, 1 FROM replica_set WHERE vm = ?1", copy
+        "INSERT OR REPLACE INTO replica_replaced SELECT vm, ?2, port, secret, 1, ?3 FROM replica_set WHERE vm = ?1",
+        (*copy, sizes),
     )
 
 

@@ -11,6 +11,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import failures, legacy, replacement
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.disks import disks_in_copy
 from girginosvm.features.storage import service as storage
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -241,9 +242,9 @@ class ReportReplicaRemoved(Command, frozen=True, kw_only=True):
             tx.execute("DELETE FROM replica_replaced WHERE vm = ? AND node = ?", (self.vm, self.node))
             return {"vm": self.vm}
         name = _name(tx, self.vm)
-        for disk in tx.all("SELECT * FROM replica_disk WHERE vm = ? ORDER BY n", (self.vm,)) if row["keeps"] else ():
+        for disk in disks_in_copy(tx, self.vm, self.node) if row["keeps"] else ():
             storage.insert_retained_disk(
-                tx, self.node, disk["backing"], pool=disk["pool"], size_bytes=disk["size_bytes"], image="", vm_name=name
+                tx, self.node, disk.backing, pool=disk.pool, size_bytes=disk.size_bytes, image="", vm_name=name
             )
         tx.execute("DELETE FROM replica WHERE vm = ? AND node = ?", (self.vm, self.node))
         nodes.delete_report_numbers(tx, f"replica {self.vm}")

@@ -125,4 +125,6 @@ END;
 """,
         level=3,
     ),
+    # ``sizes``: a JSON object with the size of each volume of a replaced copy, by its path.
+    SchemaChange(5, "ALTER TABLE replica_replaced ADD COLUMN sizes TEXT;", level=3),
 )

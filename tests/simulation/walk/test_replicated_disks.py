@@ -196,3 +196,24 @@ def test_fresh_copy_does_not_delete_the_removed_disk_that_its_node_retains(monke
         assert ("h2", 1) in retained(run)
 
     run_sequence(sequence)
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [("AddDisk", "GrowDisk"), ("AddDisk", "DetachDisk")],
+    ids="-".join,
+)
+def test_replaced_copy_is_retained_with_the_disks_that_it_had(commands):
+    async def sequence(run):
+        await protect_with_third_host(run, replace_after="off")
+        await step(run, "PauseFailover", vm="web")
+        await run.do("wait", seconds=5)
+        own = volumes(run, "h1")
+        await run.do("cut_power", node="h1", seconds=90)
+        for command in ("PromoteReplica", "PrepareVm", *commands):
+            assert await run.do(command, vm="web", **CHANGES.get(command, {})) == ""
+            await run.do("wait", seconds=30)
+        await step(run, "wait", seconds=1)
+        assert ([disk for disk in retained(run) if disk[0] == "h1"], volumes(run, "h1")) == ([("h1", 10)], own)
+
+    run_sequence(sequence)

@@ -18,6 +18,7 @@ FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 SINGLE_NODE_FILES = (
     "bookings.py",
     "channel_process.py",
+    "closed_interfaces.py",
     "examine_adopted.py",
     "file_users.py",
     "evacuation_reconciler.py",

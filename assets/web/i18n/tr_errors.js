@@ -974,6 +974,7 @@ export default {
   "invalid cursor; use the `next` of the previous page": "geçersiz imleç; önceki sayfanın `next` değerini kullanın",
   "this cursor belongs to a list with another filter or sort order": "bu imleç, süzgeci ya da sıralaması farklı bir listeye ait",
   "reading the database took longer than {deadline_s} s": "veritabanını okumak {deadline_s} saniyeden uzun sürdü",
+  "a disk of another VM has the device number {minor}": "{minor} aygıt numarası başka bir sanal makinenin diskine ait",
   "a row does not fit the table {table}": "bir satır {table} tablosuna uymuyor",
   "there is no storage pool {name}": "{name} depolama havuzu yok",
   "there is no network {name}": "{name} ağı yok",

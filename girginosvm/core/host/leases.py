@@ -27,7 +27,8 @@ class LeaseSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     ``routed`` are the VM's IP addresses for which the host answers ARP and neighbour solicitations itself.
     ``closed``: taps and routed addresses pass nothing, in any role and also with a lease. The second addresses are on
-    the replication network, if there is one; a grant on either network counts.
+    the replication network, if there is one; a grant on either network counts. ``abandoned``: the copy has to go,
+    since the host has joined a cluster without it.
     """
 
     vm: str
@@ -41,6 +42,7 @@ class LeaseSpec(msgspec.Struct, frozen=True, kw_only=True):
     closed: bool = False
     second_address: str = ""
     second_peer_address: str = ""
+    abandoned: bool = False
 
     @property
     def paths(self) -> tuple[tuple[str, str], ...]:

@@ -14,6 +14,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.image.file_users import DiskFile, delete_unused
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.replica.abandoned_copies import abandon_copy
 from girginosvm.features.storage.commands import AddPool, ImportDisk
 from girginosvm.state.row_copies import work_tables
 
@@ -22,15 +23,16 @@ async def prepare_import(path: Path, context: NodeContext) -> None:
     """Change the plan at ``path``, if there is one, before ``import_node`` runs it. This can be repeated."""
     if not path.exists():
         return
-    plan, host = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan), context.host
+    plan = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan)
     retained = [DiskFile(path=disk.path, pool=disk.pool) for disk in plan.disks]
     for name in plan.deleted_images:
         await _try(context, delete_unused(context, context.image_path(name), retained))
     elsewhere = await context.read(lambda reader: reader.column("SELECT id FROM vm WHERE node <> ?", (context.node,)))
     brought = {vm.id for vm in plan.vms}.difference(elsewhere)
-    for vm in (vm for vm in plan.replicas if vm not in brought):
-        await _try(context, host.replicas.remove(vm))
-        await _try(context, host.leases.remove(vm))
+    # A node that has learnt of its own removal has no rows for its copies any more.
+    leased = () if context.settings.witness else await context.host.leases.observe()
+    for vm in sorted({*plan.replicas, *leased} - brought.intersection(plan.replicas)):
+        await _try(context, abandon_copy(context, vm))
     remains = tuple([disk for disk in plan.remains if await _may_exist(context, disk, plan.pools)])
     prepared = msgspec.structs.replace(plan, vms=await _without_ended_work(context, plan.vms), remains=remains)
     if prepared != plan:

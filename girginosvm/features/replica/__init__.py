@@ -22,9 +22,10 @@ _KEPT_COPY: Final = Block(
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.replica.reconciler import ReplicaReconciler  # only the agent needs it
+    from girginosvm.features.replica.abandoned_copies import AbandonedCopyReconciler  # only the agent needs them
+    from girginosvm.features.replica.reconciler import ReplicaReconciler
 
-    return (ReplicaReconciler(context),)
+    return (ReplicaReconciler(context), AbandonedCopyReconciler(context))
 
 
 MANIFEST: Final = Feature(

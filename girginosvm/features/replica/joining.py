@@ -3,6 +3,8 @@
 The cluster may still have their rows, if another node has not yet given up its copy from before the node was lost.
 """
 
+from girginosvm.core.errors import Invalid
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
@@ -15,7 +17,13 @@ def store_set(tx: Tx, row: Row) -> None:
 
 
 def store_disk(tx: Tx, row: Row) -> None:
-    """Store a row of ``replica_disk``. That fails if the disk of another VM has its device number."""
+    """Store a row of ``replica_disk``. That fails if another VM has, or is getting, a disk with its device number."""
+    if tx.one(
+        "SELECT 1 FROM replica_disk WHERE minor = ?1 AND vm <> ?2 UNION ALL SELECT 1 FROM disk_change WHERE minor = ?1 "
+        "AND vm <> ?2 AND step IN ('create', 'creating', 'created', 'attach', 'attached') LIMIT 1",
+        (row["minor"], row["vm"]),
+    ):
+        raise Invalid("body-invalid", phrase("a disk of another VM has the device number {minor}", minor=row["minor"]))
     key = (row["vm"], row["minor"], row["backing"])
     if not tx.one("SELECT 1 FROM replica_disk WHERE vm = ? AND minor = ? AND backing = ?", key):
         tx.insert("replica_disk", **row)

@@ -93,6 +93,11 @@ def names_of_vms_to_take_over(db: Reader | Tx, node: str) -> tuple[str, ...]:
     return tuple(rows)
 
 
+def has_copy(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node has a copy of a VM's disks, also one that it has to remove."""
+    return db.one("SELECT 1 FROM replica WHERE vm = ? AND node = ?", (vm, node)) is not None
+
+
 def is_copy_down(db: Reader | Tx, vm: str, node: str) -> bool:
     """Return whether a node has reported that it cannot bring its copy up: it has neither disk nor connection."""
     sql = (

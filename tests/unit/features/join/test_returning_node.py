@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.logger import Logger
+from girginosvm.core.settings import Settings
 from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import build_import_plan, import_node
 from girginosvm.features.guest.rebuild import RebuildVm
@@ -35,6 +36,9 @@ async def rows_after_join(engine, tmp_path, sql, *, generations=(), level=0):
     async def observe():
         return [SimpleNamespace(id=vm, generation=generation) for vm, generation in generations]
 
+    async def no_leases():
+        return {}
+
     async def read(fetch):
         return fetch(cluster.reader)
 
@@ -45,8 +49,8 @@ async def rows_after_join(engine, tmp_path, sql, *, generations=(), level=0):
         cluster.ahead_ms = 1000  # so that it makes other IDs
         create_cluster(cluster)
         (plan := tmp_path / "bring").write_bytes(build_import_plan(engine.reader, NODE, str, archive=""))
-        host = SimpleNamespace(domains=SimpleNamespace(observe=observe))
-        await prepare_import(plan, SimpleNamespace(node=NODE, host=host, read=read))
+        host = SimpleNamespace(domains=SimpleNamespace(observe=observe), leases=SimpleNamespace(observe=no_leases))
+        await prepare_import(plan, SimpleNamespace(node=NODE, host=host, read=read, settings=Settings()))
         await import_node(plan, NODE, "h1", read, propose, Logger(io.StringIO()))
         return [tuple(row.values()) for row in cluster.rows(sql)]
 

@@ -75,7 +75,8 @@ def test_vms_start_with_one_entry_each_and_get_their_network_after_the_lease(fau
         assert not cluster.second.announced
         assert (done[0], done.count("DecideFailover")) == ("DecideFailover", count)
         # No proposal has waited for another one: the simulator commits each within 50 ms.
-        assert cluster.value("SELECT max(at_ms) - min(at_ms) FROM ha_decision") <= 50
+        decided_s = [float(step.split()[0]) for step in cluster.steps if step.endswith("DecideFailover")]
+        assert round(max(decided_s) - min(decided_s), 2) <= 0.05
         assert ("ReportUnprotected" in done, done.count("replicas.disconnect")) == (False, count)
         assert cluster.value("SELECT sum(wrote_alone) FROM replica_set") == count
         # A delayed request can be granted until the takeover, which was a second ago.

@@ -33,6 +33,7 @@ _PERCENT_STEP: Final = 5
 _CHECK_INTERVAL_S: Final = 2.0
 _LEASE_INTERVAL_S: Final = 0.5
 _QUORUM_RETRY_S: Final = 0.5
+_OPENING: Final = " opening"  # after the ID of a VM, the subject of the task that opens its interfaces
 _REPORTED: Final = (
     "is_primary",
     "disk",
@@ -80,6 +81,7 @@ class ReplicaReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one while something changes without an event."""
         active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
+        active |= {subject.removesuffix(_OPENING) for subject in active if not queue.is_backing_off(subject)}
         rows: ReplicaRows = await self._context.read(partial(load_replicas, context=self._context))
         for vm in self._states.keys() - {desired.spec.vm for desired in rows.desired} - active:
             del self._states[vm]
@@ -91,12 +93,12 @@ class ReplicaReconciler:
         observation = asyncio.ensure_future(self._observe(rows, queue))
         try:
             while await self._opening_is_due_before(observation):
-                active |= await self._open_interfaces(rows, active, queue)
+                active |= self._open_interfaces(rows, await self._context.host.leases.observe(), active, queue)
             observed = await observation
         finally:
             observation.cancel()
         leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
-        self._openings_ms = _openings_ms(rows, leases, now_ms)
+        active |= self._open_interfaces(rows, leases, active, queue)
         waits_s = [(opening_ms - now_ms) / 1000 for opening_ms in self._openings_ms]
         for desired in rows.desired:
             with queue.isolate(f"VM {desired.name}"):
@@ -131,20 +133,27 @@ class ReplicaReconciler:
         if not self._openings_ms:
             return False
         left_ms = min(self._openings_ms) - self._context.clock.monotonic_ms()
-        await asyncio.wait([observation], timeout=max(0, left_ms) / 1000)
-        return not observation.done()
+        if left_ms > 0:
+            await asyncio.wait([observation], timeout=left_ms / 1000)
+        return left_ms <= 0 or not observation.done()
 
-    async def _open_interfaces(self, rows: ReplicaRows, active: frozenset[str], queue: WorkQueue) -> set[str]:
-        """Start a task for each VM whose wait after a takeover has ended. Returns their IDs."""
-        leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
+    def _open_interfaces(
+        self, rows: ReplicaRows, leases: dict[str, ObservedLease], active: frozenset[str], queue: WorkQueue
+    ) -> set[str]:
+        """Open the interfaces of the VMs whose wait after a takeover has ended. Returns the IDs of these VMs.
+
+        A VM's own task may be waiting for DRBD meanwhile, unless it is one that changes the lease. After a failure
+        that task tries it again, and reports the error.
+        """
+        now_ms, opened = self._context.clock.monotonic_ms(), set()
         self._openings_ms = _openings_ms(rows, leases, now_ms)
-        opened = set()
         for desired in rows.desired:
-            vm = desired.spec.vm
-            steps = plans.plan_opening(desired, leases.get(vm, ObservedLease()), now_ms)
-            if steps and vm in self._states and vm not in active:
-                self._states[vm].planned = steps
-                queue.submit(vm, partial(self._run, desired, steps))
+            vm, state = desired.spec.vm, self._states.get(desired.spec.vm)
+            step = plans.plan_opening(desired, leases.get(vm, ObservedLease()), now_ms)
+            if step is None or state is None or queue.is_backing_off(vm + _OPENING):
+                continue
+            if vm not in active or not plans.changes_lease(state.planned):
+                queue.keep_running(vm + _OPENING, partial(run_step, self._context, desired, step, state))
                 opened.add(vm)
         return opened
 

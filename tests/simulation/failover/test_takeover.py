@@ -149,6 +149,22 @@ def test_interfaces_open_without_a_look_at_drbd(monkeypatch):
     simulate(scenario)
 
 
+def test_interfaces_open_while_drbd_takes_long_to_reconnect(monkeypatch):
+    calls = []
+
+    async def reconnect_slowly(self, vm, **_):
+        calls.append(vm)
+        await asyncio.sleep(30)
+
+    async def scenario(cluster):
+        monkeypatch.setattr(FakeReplicas, "reconnect", reconnect_slowly)
+        (vm,) = await fail_host("first-power", 1, cluster)
+        assert (calls, cluster.second.open_taps(vm)) == ([vm], set())
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 5)
+
+    simulate(scenario)
+
+
 def test_fast_rule_records_no_hold():
     async def scenario(cluster):
         (vm,) = await create_vms(cluster)

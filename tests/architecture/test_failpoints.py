@@ -139,6 +139,7 @@ REASONS = {
     "collect_quorum": READS_DATABASE,
     "self._membership.snapshot": READS_DATABASE,
     "self._context.host.domains.observe": "a driver method, which has failpoints",
+    "context.host.leases.observe": "a driver method, which has failpoints",
     "self._host.bridges.observe": "a driver method, which has failpoints",
     "self._host.bridges.uses": "a driver method, which has failpoints",
     "client.remote_clock_ms": "reads the clock of another node",

@@ -8,6 +8,7 @@ from tests.support.node_cluster import StartNode, create_join_token, is_member, 
 def test_node_without_known_members_can_join_again(start_node: StartNode) -> None:
     first, second = start_node("n1").ready(), start_node("n2").ready()
     join(second, first, "n2")
+    first.wait_for("/v1/membership", lambda answer: answer["voters"] == 2)  # one voter then shows the end of the drain
     first.call("POST", "/v1/membership/drain", {"node": "n2"})
     for node in (first, second):
         node.wait_for("/v1/membership", lambda answer: answer["voters"] == 1 and len(answer["members"]) == 2)

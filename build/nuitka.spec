@@ -23,6 +23,7 @@
 --include-module=libvirtaio
 --include-module=pycdlib
 --include-module=pysyncobj
+--include-module=zstandard.backend_c
 
 # C accelerators that are left out when Python has them as .so files: json without _json loads 20 times slower
 --include-module=_json
@@ -46,6 +47,7 @@
 # not needed at run time (pyroute2 needs unittest.mock: unittest stays)
 --nofollow-import-to=pyroute2.fixtures
 --nofollow-import-to=pygments
+--nofollow-import-to=zstandard.backend_cffi
 # asked for by yarl when they are there; the tests' tools bring them
 --nofollow-import-to=pydantic
 --nofollow-import-to=pydantic_core
@@ -85,6 +87,7 @@
 --noinclude-custom-mode=propcache:bytecode
 --noinclude-custom-mode=pycdlib:bytecode
 --noinclude-custom-mode=pycparser:bytecode
+--noinclude-custom-mode=pyrage:bytecode
 --noinclude-custom-mode=pyrfc3339:bytecode
 --noinclude-custom-mode=pyroute2:bytecode
 --noinclude-custom-mode=pysyncobj:bytecode
@@ -95,3 +98,4 @@
 --noinclude-custom-mode=urllib3:bytecode
 --noinclude-custom-mode=yaml:bytecode
 --noinclude-custom-mode=yarl:bytecode
+--noinclude-custom-mode=zstandard:bytecode

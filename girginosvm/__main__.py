@@ -52,9 +52,6 @@ def _run_daemon(command: str, words: list[str]) -> int:
     from importlib import import_module
 
     gc.disable()
-    from girginosvm.core.system import msgspec_guard
-
-    msgspec_guard.install()
     # When aiohttp is imported, it loads the host's CA certificates into a default TLS context, which takes as long as a
     # tenth of the start. Every connection of this program has a context of its own.
     ca_variables = {name: os.environ.get(name) for name in ("SSL_CERT_FILE", "SSL_CERT_DIR")}

@@ -14,9 +14,6 @@ import pytest
 from hypothesis import settings
 from xdist.scheduler import LoadScopeScheduling
 
-from girginosvm.core.system import msgspec_guard
-
-msgspec_guard.install()  # as in the daemons, whose threads many tests run in this process
 pytest_plugins = ("tests.support.node_cluster",)  # fixtures that several folders use
 settings.load_profile("ci")  # Hypothesis's own profile: the same examples in every run, and no limits of time
 

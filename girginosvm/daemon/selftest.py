@@ -45,12 +45,14 @@ THIRD_PARTY: Final = (
     "markdown_it",
     "msgspec",
     "pycdlib",
+    "pyrage",
     "pyroute2",
     "pysyncobj",
     "rich.table",
     "rich_argparse",
     "yaml",
     "yaml._yaml",
+    "zstandard",
 )
 # libvirt belongs to the host, and a witness needs none. A libvirt that exists but cannot be loaded is a failure.
 _NO_LIBVIRT: Final = re.compile(r"libvirt(-\w+)?\.so[.\d]*: cannot open shared object file")

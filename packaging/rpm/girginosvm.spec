@@ -43,6 +43,12 @@ Requires(postun): policycoreutils
 Requires(postun): systemd
 Recommends:     libvirt-client
 Recommends:     policycoreutils-python-utils
+# For backups of VMs, and for destinations other than a directory. restic and rclone are in EPEL.
+Recommends:     libnbd
+Recommends:     restic
+Recommends:     rclone
+Recommends:     fuse3
+Recommends:     libguestfs
 Suggests:       firewalld
 
 %description

@@ -1,8 +1,7 @@
-"""Two threads use a struct type for the first time at once."""
+"""Two threads use a struct type for the first time at once. msgspec 0.22 crashed on that."""
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 
@@ -61,13 +60,3 @@ def test_two_threads_of_a_daemon_can_be_the_first_to_use_a_type(use: str) -> Non
     command = [sys.executable, "-c", TWO_FIRST_USES.format(use=use)]
     result = subprocess.run(command, cwd=REPO, capture_output=True, text=True, timeout=60, check=False)
     assert (result.returncode, result.stdout, result.stderr) == (0, "7\n", "")
-
-
-def test_no_module_bypasses_the_guard() -> None:
-    """A function that is imported by name may be the original, and the decoders of TOML and YAML call the original."""
-    bypass = re.compile(
-        r"from msgspec\.(json|msgpack|toml|yaml|_core) |msgspec\.(toml|yaml|_core)\b"
-        r"|from msgspec import (\([^)]*|.*)\b(convert|toml|yaml)\b"
-    )
-    files = sorted((REPO / "girginosvm").rglob("*.py"))
-    assert [file for file in files if bypass.search(file.read_text(encoding="utf-8"))] == []

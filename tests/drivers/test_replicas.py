@@ -194,6 +194,25 @@ async def test_forced_disconnect_stops_the_writer_and_leaves_its_last_write(host
     assert await code_of(other.replicas.disconnect("unknown")) == "replica-missing"
 
 
+async def test_new_primary_whose_disk_fails_before_its_first_write_refuses_the_old_copy(hosts: ReplicaHosts) -> None:
+    """Writes to that copy would be overwritten when the failed disk returns, because it counts as newer."""
+    async with equal_copies(hosts, "acknowledged") as (first, second):
+        vm, one, other = first.vm, hosts.first, hosts.second
+        await one.replicas.demote(vm)
+        await other.replicas.disconnect(vm)
+        await other.replicas.promote(vm)
+        await other.fail_disk(second)
+        await one.replicas.reconnect(vm)
+        await other.replicas.reconnect(vm)
+        await other.wait_for(vm, is_off, "the refusal")
+        assert not (await other.observe(vm)).is_usable
+        await other.replicas.ensure(second)
+        for host in (one, other):
+            await host.replicas.reconnect(vm)
+        await other.wait_for(vm, are_equal, "equal copies")
+        assert await other.read(second) == "acknowledged"
+
+
 async def test_disk_grows_while_primary(hosts: ReplicaHosts) -> None:
     async with equal_copies(hosts, "before") as specs:
         vm, size_bytes = specs[0].vm, DISK_BYTES + 4 * MIB

@@ -47,7 +47,7 @@ class FakeCopy(msgspec.Struct):
     has_lost_cache: bool = False
     fails: bool = False  # its volume fails all writes: the disk is broken, or the pool is full
     is_marked: bool = False  # its metadata says that it is outdated
-    exposed: str = ""  # the generation that this host has last seen a primary write to, in whichever copy
+    exposed: str = ""  # the generation that this host has last seen a primary begin or write to, in whichever copy
     is_refused: bool = False  # the last attempt to attach it has failed
 
     def is_older_than(self, generation: str) -> bool:
@@ -92,6 +92,7 @@ class FakeResource(msgspec.Struct):
         for copy in (self.copies[node], *self.peers(node)):
             if copy.disk == UP_TO_DATE:
                 copy.history, copy.has_lost_cache = [*copy.history, f"g{self.generations}"], False
+                copy.exposed = copy.history[-1]
 
     def current_copies(self, node: str) -> list[FakeCopy]:
         """Return the up-to-date copies that this host reaches."""

@@ -205,9 +205,10 @@ def test_only_administrators_make_a_node_connect(center: Center, new_host: Syste
         assert "(permission-missing)" in center.run(*command, *url).stderr
     refused = center.run("node", "install", new_host.address, "--password", PASSWORD, *url)
     assert "(permission-missing)" in refused.stderr
-    assert center.host.address not in new_host.run("journalctl", "--no-pager", "-u", "ssh").stdout
+    # Not by unit: journald cannot find that of a process that has already ended.
+    journal = ("journalctl", "--no-pager", "-t", "sshd", "-t", "sshd-session")
+    assert center.host.address not in new_host.run(*journal).stdout
     center.run("node", "host-key", new_host.address)  # the log shows connections at all
-    journal = ("journalctl", "--no-pager", "-u", "ssh")
     wait_until(lambda: center.host.address in new_host.run(*journal).stdout, 10, "the connection in the log")
 
 

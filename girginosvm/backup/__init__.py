@@ -1,0 +1,1 @@
+"""The formats of backups, and the transfer to their destinations."""

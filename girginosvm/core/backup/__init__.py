@@ -1,0 +1,1 @@
+"""Types that the features, drivers and workers of backups share."""

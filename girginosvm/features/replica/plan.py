@@ -224,6 +224,18 @@ def plan(
     return (*_plan_connection(desired, observed, state, now_ms), *promotion)
 
 
+def plan_opening(desired: DesiredReplica, lease: ObservedLease, now_ms: int) -> SetLease | None:
+    """Open the interfaces of this node's VM if the last grant has ended. This needs no look at DRBD, which is slow."""
+    if lease.spec is None or not lease.spec.closed or not desired.has_vm or desired.is_removed:
+        return None
+    return None if must_be_closed(desired, None, lease, now_ms) else SetLease(lease.spec.role)
+
+
+def changes_lease(steps: tuple[Step, ...]) -> bool:
+    """Return whether one of these steps changes or removes the lease."""
+    return any(isinstance(step, SetLease | CloseInterfaces | Remove) for step in steps)
+
+
 def _has_old_connection(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> bool:
     """Return whether the primary is about to connect to another node or address. No protection begins before that."""
     if not observed.primary:

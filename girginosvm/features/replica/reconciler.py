@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
@@ -34,6 +33,7 @@ _PERCENT_STEP: Final = 5
 _CHECK_INTERVAL_S: Final = 2.0
 _LEASE_INTERVAL_S: Final = 0.5
 _QUORUM_RETRY_S: Final = 0.5
+_OPENING: Final = " opening"  # after the ID of a VM, the subject of the task that opens its interfaces
 _REPORTED: Final = (
     "is_primary",
     "disk",
@@ -76,10 +76,12 @@ class ReplicaReconciler:
         self._context = context
         self._states: dict[str, LocalState] = {}
         self._problems: dict[str, Problem] = {}
+        self._openings_ms: list[int] = []
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one while something changes without an event."""
         active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
+        active |= {subject.removesuffix(_OPENING) for subject in active if not queue.is_backing_off(subject)}
         rows: ReplicaRows = await self._context.read(partial(load_replicas, context=self._context))
         for vm in self._states.keys() - {desired.spec.vm for desired in rows.desired} - active:
             del self._states[vm]
@@ -88,9 +90,16 @@ class ReplicaReconciler:
         for subject, follow in (("events", self._follow_events), ("leases", self._follow_leases)):
             if subject not in active:
                 queue.submit(subject, follow)
-        observed = await self._observe(rows, queue)
+        observation = asyncio.ensure_future(self._observe(rows, queue))
+        try:
+            while await self._opening_is_due_before(observation):
+                active |= self._open_interfaces(rows, await self._context.host.leases.observe(), active, queue)
+            observed = await observation
+        finally:
+            observation.cancel()
         leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
-        waits_s: list[float] = []
+        active |= self._open_interfaces(rows, leases, active, queue)
+        waits_s = [(opening_ms - now_ms) / 1000 for opening_ms in self._openings_ms]
         for desired in rows.desired:
             with queue.isolate(f"VM {desired.name}"):
                 vm = desired.spec.vm
@@ -114,8 +123,39 @@ class ReplicaReconciler:
                         self._problems.pop(vm, None)
                 problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
                 self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue)
-                waits_s += _waits_s(desired, replica, lease, state, now_ms)
+                is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
+                if is_changing or now_ms < state.next_reconnect_ms:  # there may be no event
+                    waits_s.append(_CHECK_INTERVAL_S)
         return min(waits_s, default=None)
+
+    async def _opening_is_due_before(self, observation: asyncio.Future[dict[str, ObservedReplica]]) -> bool:
+        """Wait until DRBD has answered, or until the closed interfaces of a VM may open. Returns whether they may."""
+        if not self._openings_ms:
+            return False
+        left_ms = min(self._openings_ms) - self._context.clock.monotonic_ms()
+        if left_ms > 0:
+            await asyncio.wait([observation], timeout=left_ms / 1000)
+        return left_ms <= 0 or not observation.done()
+
+    def _open_interfaces(
+        self, rows: ReplicaRows, leases: dict[str, ObservedLease], active: frozenset[str], queue: WorkQueue
+    ) -> set[str]:
+        """Open the interfaces of the VMs whose wait after a takeover has ended. Returns the IDs of these VMs.
+
+        A VM's own task may be waiting for DRBD meanwhile, unless it is one that changes the lease. After a failure
+        that task tries it again, and reports the error.
+        """
+        now_ms, opened = self._context.clock.monotonic_ms(), set()
+        self._openings_ms = _openings_ms(rows, leases, now_ms)
+        for desired in rows.desired:
+            vm, state = desired.spec.vm, self._states.get(desired.spec.vm)
+            step = plans.plan_opening(desired, leases.get(vm, ObservedLease()), now_ms)
+            if step is None or state is None or queue.is_backing_off(vm + _OPENING):
+                continue
+            if vm not in active or not plans.changes_lease(state.planned):
+                queue.keep_running(vm + _OPENING, partial(run_step, self._context, desired, step, state))
+                opened.add(vm)
+        return opened
 
     async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
         """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
@@ -199,15 +239,11 @@ class ReplicaReconciler:
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 
-def _waits_s(
-    desired: DesiredReplica, replica: ObservedReplica | None, lease: ObservedLease, state: LocalState, now_ms: int
-) -> Iterator[float]:
-    """Yield the seconds after which a copy needs another round, although there may be no event."""
-    is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
-    if is_changing or now_ms < state.next_reconnect_ms:
-        yield _CHECK_INTERVAL_S
-    if desired.has_vm and (left_ms := plans.granted_left_ms(desired, lease, now_ms)) > 0:
-        yield left_ms / 1000
+def _openings_ms(rows: ReplicaRows, leases: dict[str, ObservedLease], now_ms: int) -> list[int]:
+    """Return the times at which the last grants end that this node has given for VMs that are now its own."""
+    own = (desired for desired in rows.desired if desired.has_vm)
+    left = (plans.granted_left_ms(desired, leases.get(desired.spec.vm, ObservedLease()), now_ms) for desired in own)
+    return [now_ms + left_ms for left_ms in left if left_ms > 0]
 
 
 def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: int) -> LocalState:

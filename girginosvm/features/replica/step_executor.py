@@ -104,7 +104,7 @@ async def _set_lease(context: NodeContext, desired: DesiredReplica, lease: Lease
 def _announce_opening(context: NodeContext) -> None:
     """Let the VM's addresses be announced, and the history of its failover be completed."""
     for feature in ("ipam", "ha"):
-        context.trigger(feature)
+        context.hurry(feature)
 
 
 async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool) -> None:

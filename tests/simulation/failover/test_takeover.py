@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 import pytest
@@ -18,6 +19,7 @@ from girginosvm.features.replica import plan
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
+from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.simulation.failover.simulated_node import CLOCK_ERROR
@@ -125,6 +127,40 @@ def test_interfaces_open_on_a_host_that_cannot_protect_the_vm():
         await take_over(cluster, vm)
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 8)
         assert not cluster.is_protected(vm)
+
+    simulate(scenario)
+
+
+def test_interfaces_open_without_a_look_at_drbd(monkeypatch):
+    async def scenario(cluster):
+        (vm,) = await fail_host("first-isolated", 1, cluster)
+        observe = FakeReplicas.observe
+
+        async def observe_slowly(self):
+            await asyncio.sleep(30)
+            return await observe(self)
+
+        await cluster.run_for(2.5)
+        monkeypatch.setattr(FakeReplicas, "observe", observe_slowly)
+        assert not cluster.second.open_taps(vm)
+        await cluster.wait_until(lambda: last_decision(cluster).network_open_at, 3)
+        assert cluster.answering(vm) == [cluster.second]
+
+    simulate(scenario)
+
+
+def test_interfaces_open_while_drbd_takes_long_to_reconnect(monkeypatch):
+    calls = []
+
+    async def reconnect_slowly(self, vm, **_):
+        calls.append(vm)
+        await asyncio.sleep(30)
+
+    async def scenario(cluster):
+        monkeypatch.setattr(FakeReplicas, "reconnect", reconnect_slowly)
+        (vm,) = await fail_host("first-power", 1, cluster)
+        assert (calls, cluster.second.open_taps(vm)) == ([vm], set())
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 5)
 
     simulate(scenario)
 

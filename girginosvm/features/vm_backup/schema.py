@@ -1,0 +1,45 @@
+"""Tables of the backups of VMs.
+
+``vm_backup`` has the complete backups; its rows outlive their VM. ``backup_run`` has the backups that are being made, at
+most one for each VM. ``backup_use`` says which operations read a backup; a row counts only while its operation runs.
+``backup_scan`` has the destinations whose backups a node is listing.
+"""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+CHANGES: Final = (
+    SchemaChange(
+        1,
+        """
+CREATE TABLE vm_backup (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, vm_name TEXT NOT NULL, project TEXT NOT NULL,
+  cluster TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL, snapshot TEXT NOT NULL,
+  node TEXT NOT NULL, policy TEXT NOT NULL, taken_at_ms INTEGER NOT NULL, consistency TEXT NOT NULL,
+  size_bytes INTEGER NOT NULL, read_bytes INTEGER NOT NULL DEFAULT 0, sent_bytes INTEGER NOT NULL DEFAULT 0,
+  frozen_ms INTEGER NOT NULL DEFAULT 0, duration_ms INTEGER NOT NULL DEFAULT 0, protected INTEGER NOT NULL DEFAULT 0,
+  verified_at_ms INTEGER NOT NULL DEFAULT 0, damage TEXT NOT NULL DEFAULT '', deleter TEXT NOT NULL DEFAULT '',
+  spec TEXT NOT NULL
+) STRICT;
+CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
+CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
+CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
+CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
+CREATE TABLE backup_run (
+  vm TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, node TEXT NOT NULL, destination TEXT NOT NULL,
+  policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, deadline_ms INTEGER NOT NULL, operation TEXT NOT NULL,
+  attempts INTEGER NOT NULL DEFAULT 0, started_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX backup_run_node ON backup_run (node);
+CREATE TABLE backup_use (
+  backup TEXT NOT NULL, operation TEXT NOT NULL, PRIMARY KEY (backup, operation)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_scan (
+  destination TEXT PRIMARY KEY, created_index INTEGER NOT NULL, node TEXT NOT NULL, operation TEXT NOT NULL,
+  added INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
+)

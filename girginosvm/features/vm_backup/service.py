@@ -1,0 +1,186 @@
+"""What other features do with backups of VMs: request, read, mark and delete them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.errors import Conflict, InUse, NotFound, Unavailable
+from girginosvm.core.fields import field
+from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import event_text, message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.node import service as nodes
+from girginosvm.features.operation import service as operations
+from girginosvm.features.vm.records import disks_of
+from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm_backup import runs
+from girginosvm.features.vm_backup.records import StoredBackup, find_run, get_backup
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+BackupRef = Annotated[
+    str, field("ID of the backup, or its first characters.", resource="vm_backup", min_length=1, max_length=63)
+]
+MAX_DISKS_TIB: Final = 8
+_USERS_SQL: Final = (
+    "SELECT o.kind FROM backup_use u JOIN operation o ON o.id = u.operation WHERE o.state = 'running' AND u.backup "
+)
+
+
+class BackupStarted(msgspec.Struct, frozen=True):
+    """The request was accepted. ``operation`` ends when ``node`` has made or deleted the backup."""
+
+    backup: str
+    vm: str
+    operation: str
+    node: str
+
+
+def request_backup(
+    tx: Tx, vm: str, destination: str, *, policy: str = "", bandwidth_bytes_s: int = 0, deadline_ms: int = 0
+) -> BackupStarted:
+    """Let the node of a VM back it up. It begins when a worker is free and the VM is not being changed.
+
+    Raises before any change; Unavailable ``vm-busy`` if another backup of the VM is being made.
+    """
+    row = get_vm(tx, vm, allow_deleting=False)
+    destination_name(tx, destination)
+    if row.adopted:
+        detail = phrase("VM {name} was adopted: girginosvm does not back it up", name=row.name)
+        raise Conflict("vm-adopted", detail)
+    if sum(disk.size_bytes for disk in disks_of(tx, vm)) > MAX_DISKS_TIB * 1024 * GIB:
+        detail = phrase("cannot back up VM {name}: its disks exceed {limit} TiB", name=row.name, limit=MAX_DISKS_TIB)
+        raise Conflict("disk-unsupported", detail)
+    if node := nodes.unreachable_name(tx, row.node):
+        detail = phrase("cannot back up VM {name} now: its node {node} is unreachable", name=row.name, node=node)
+        raise Conflict("node-unheard", detail)
+    if find_run(tx, vm) is not None:
+        raise Unavailable(
+            "vm-busy",
+            phrase("VM {name} is being backed up", name=row.name),
+            hint=phrase("wait until that is done, or cancel: girginosvm vm backup cancel {name}", name=row.name),
+        )
+    backup = tx.new_id()
+    operation = operations.start(
+        tx,
+        kind=runs.KIND,
+        resource="vm",
+        subject_id=runs.subject_of(vm),
+        name=row.name,
+        node=row.node,
+        generation=tx.index,
+        step=message("step.backup-queued"),
+    )
+    tx.insert(
+        "backup_run",
+        vm=vm,
+        id=backup,
+        created_index=tx.index,
+        node=row.node,
+        destination=destination,
+        policy=policy,
+        bandwidth_bytes_s=bandwidth_bytes_s,
+        deadline_ms=deadline_ms,
+        operation=operation,
+    )
+    return BackupStarted(backup, vm, operation, row.node)
+
+
+def destination_name(db: Database, destination: str) -> str:
+    """Return the name of a destination. Raises NotFound ``destination-missing``."""
+    name = db.value("SELECT name FROM destination WHERE id = ?", (destination,))
+    if name is None:
+        raise NotFound("destination-missing", phrase("there is no destination {name}", name=destination))
+    return str(name)
+
+
+def get_usable_backup(db: Database, backup: str) -> StoredBackup:
+    """Return a backup that can be read, even if it is damaged. Raises Conflict while it is being deleted."""
+    row = get_backup(db, backup)
+    if row.deleter:
+        raise Conflict("backup-unusable", phrase("backup {backup} is being deleted", backup=backup))
+    return row
+
+
+def needed_node(db: Database, backup: StoredBackup) -> str:
+    """Return the only node that is known to have a backup, or an empty text if every node can read it.
+
+    A directory may be on the own disk of the node that has written it.
+    """
+    sql = "SELECT node.id FROM node, destination d WHERE node.id = ? AND d.id = ? AND d.kind = 'local'"
+    return db.value(sql, (backup.node, backup.destination)) or ""
+
+
+def choose_node(db: Database, backup: StoredBackup) -> str:
+    """Return a node that can read a backup: if possible a reachable one, and the one that has written it."""
+    sql = "SELECT id FROM node ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
+    return needed_node(db, backup) or db.value(sql, (backup.node,)) or ""
+
+
+def hold_backup(tx: Tx, backup: str, operation: str) -> None:
+    """Keep a backup from being deleted, and its repository from being pruned, until an operation has ended."""
+    tx.execute(
+        "DELETE FROM backup_use WHERE NOT EXISTS "
+        "(SELECT 1 FROM operation o WHERE o.id = backup_use.operation AND o.state = 'running')"
+    )
+    tx.execute("INSERT OR IGNORE INTO backup_use VALUES (?, ?)", (backup, operation))
+
+
+def user_of(db: Database, backup: str) -> str:
+    """Return the kind of a running operation that reads a backup, or an empty text."""
+    return db.value(f"{_USERS_SQL} = ? ORDER BY o.id LIMIT 1", (backup,)) or ""
+
+
+def is_repository_held(db: Database, destination: str, repository: str) -> bool:
+    """Whether a running operation reads a backup in this repository."""
+    backups = "SELECT id FROM vm_backup WHERE destination = ? AND repository = ?"
+    return bool(db.value(f"{_USERS_SQL} IN ({backups}) LIMIT 1", (destination, repository)))
+
+
+def remove_backup(tx: Tx, backup: str) -> BackupStarted:
+    """Let a node delete a backup at its destination. If that fails, the backup stays in the list.
+
+    Raises InUse ``backup-in-use``, before any change, if it is protected or is being read.
+    """
+    row = get_backup(tx, backup)
+    if row.protected:
+        raise InUse(
+            "backup-in-use",
+            phrase("backup {backup} is protected", backup=backup),
+            hint=f"girginosvm vm backup protect {backup} --off",
+        )
+    if kind := user_of(tx, backup):
+        detail = phrase("cannot delete backup {backup} yet: {kind} has not ended", backup=backup, kind=kind)
+        raise InUse("backup-in-use", detail, hint="girginosvm operation list")
+    node = choose_node(tx, row)
+    away = nodes.unreachable_name(tx, node)
+    tx.execute("UPDATE vm_backup SET deleter = ? WHERE id = ?", (node, backup))
+    operation = operations.start(
+        tx,
+        kind="backup.remove",
+        resource="vm_backup",
+        subject_id=backup,
+        name=row.vm_name,
+        node=node,
+        generation=0,
+        step=message("step.node-away", node=away) if away else None,
+    )
+    return BackupStarted(backup, row.vm, operation, node)
+
+
+def mark_verified(tx: Tx, backups: Iterable[str]) -> None:
+    """Record that all data of these backups was read without an error."""
+    for backup in backups:
+        tx.execute("UPDATE vm_backup SET verified_at_ms = ?, damage = '' WHERE id = ?", (tx.log_time_ms, backup))
+
+
+def mark_damaged(tx: Tx, backups: Iterable[str], damage: str) -> None:
+    """Record what is wrong with these backups. If the newest one is among them, the next one reads all data."""
+    for backup in backups:
+        if tx.execute("UPDATE vm_backup SET damage = ?1 WHERE id = ?2 AND damage <> ?1", (damage, backup)):
+            row = get_backup(tx, backup)
+            text = event_text("vm.backup-damaged", backup=backup, name=row.vm_name, why=damage)
+            tx.event("vm.backup-damaged", "vm", row.vm, text, backup=backup)

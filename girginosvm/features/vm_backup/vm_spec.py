@@ -1,0 +1,64 @@
+"""Reads the settings of a VM that a backup keeps."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.features.firewall.records import find_firewall
+from girginosvm.features.firewall.service import policy_without_groups
+from girginosvm.features.network.records import interfaces_of
+from girginosvm.features.pinning.service import find_pinning
+from girginosvm.features.processor.service import get_settings
+from girginosvm.features.replica.service import uses_replicas
+from girginosvm.features.schedule.service import ImportedSchedule, schedules_of
+from girginosvm.features.storage.service import get_pool
+from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.records import Vm, disks_of, nics_of
+from girginosvm.features.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
+from girginosvm.state.reader import Reader
+
+
+def load_spec(reader: Reader, vm: Vm) -> VmSpec:
+    """Return the present settings of a VM that was not adopted."""
+    processor, stored_firewall = get_settings(reader, vm.id), find_firewall(reader, vm.id)
+    firewall = stored_firewall.confirmed_policy if stored_firewall else None
+    plain_firewall = policy_without_groups(reader, vm.id)
+    return VmSpec(
+        id=vm.id,
+        name=vm.name,
+        project=vm.project,
+        vcpu=vm.vcpu,
+        memory_bytes=vm.memory_bytes,
+        firmware="uefi" if vm.firmware == "uefi" else "bios",
+        disks=tuple(
+            SavedDisk(number=disk.n, size_bytes=disk.size_bytes, pool=get_pool(reader, disk.pool).name)
+            for disk in disks_of(reader, vm.id)
+        ),
+        nics=_nics(reader, vm.id),
+        options=msgspec.structs.replace(get_options(reader, vm.id), iso="", boots_iso=False),
+        cpu_model=processor.cpu_model,
+        machine_type=processor.machine_type,
+        has_dedicated_cores=find_pinning(reader, vm.id, vm.node) is not None,
+        guest_probe=reader.value("SELECT probe FROM guest_probe WHERE vm = ?", (vm.id,)) or "",
+        is_replicated=uses_replicas(reader, vm.id),
+        image_name=vm.image_name,
+        ssh_keys=tuple(msgspec.json.decode(vm.ssh_keys)),
+        tags=tuple(msgspec.json.decode(vm.tags)),
+        notes=vm.notes,
+        external_id=vm.external_id,
+        anti_affinity=vm.anti_affinity,
+        anti_affinity_soft=vm.anti_affinity_soft,
+        firewall=firewall,
+        plain_firewall=None if plain_firewall == firewall else plain_firewall,
+        schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
+    )
+
+
+def _nics(reader: Reader, vm: str) -> tuple[SavedNic, ...]:
+    numbers = {nic.mac: nic.n for nic in nics_of(reader, vm)}
+    return tuple(
+        SavedNic(
+            number=numbers[nic.mac], network=nic.network.name, mac=nic.mac, address=nic.address, address6=nic.address6
+        )
+        for nic in interfaces_of(reader, vm)
+    )

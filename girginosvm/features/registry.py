@@ -51,6 +51,7 @@ FEATURES: Final = (
     "reprotection",
     "replication_network",
     "disk_change",
+    "vm_backup",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -38,6 +38,8 @@ MESSAGES: Final = {
     "step.disk-on-both-nodes": "preparing the disk on both nodes",
     "step.saving-memory": "saving the memory",
     "step.cancelling": "cancelling",
+    "step.backup-queued": "waiting for a free worker, and until the VM is not being changed",
+    "step.backup-copying": "copying the disks to {destination}",
     "step.target-prepares": "node {node} is preparing disks and network",
     "step.migration-queued": "waiting: node {node} is receiving other VMs",
     "step.copying": "copying disks and memory to {node}",

@@ -1,6 +1,6 @@
 """Tables of the backups of VMs.
 
-``vm_backup`` has the complete backups; its rows outlive their VM. ``backup_run`` has the backups that are being made, at
+``vm_backup`` has the complete backups; its rows outlive their VM. ``backup_run`` has those that are being made, at
 most one for each VM. ``backup_use`` says which operations read a backup; a row counts only while its operation runs.
 ``backup_scan`` has the destinations whose backups a node is listing.
 """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from asyncio import StreamReader, StreamWriter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
@@ -98,6 +98,16 @@ class FirmwareStates(Protocol):
 
     async def copy(self, vm: str, clone: str) -> None:
         """Give a stopped VM the variables and the TPM of another one, which may be running."""
+        ...
+
+    async def read_files(self, vm: str) -> dict[str, bytes]:
+        """Return the variables and the TPM by the names that they have in a backup, also while the VM runs. What the
+        VM does not have is left out."""
+        ...
+
+    async def write_files(self, vm: str, files: Mapping[str, bytes]) -> None:
+        """Give a stopped VM these variables and this TPM in place of its own. What is left out is deleted, so that the
+        VM gets a new one at its start."""
         ...
 
 

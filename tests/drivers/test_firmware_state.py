@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from girginosvm.core.errors import PreconditionFailed
+from girginosvm.core.backup.firmware_files import TPM_FILE, UEFI_FILE
+from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.host_types import DomainSpec, Firmware
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.libvirt.firmware import LibvirtFirmwareStates
@@ -95,3 +96,24 @@ async def test_clone_gets_the_variables(driver: Driver, firmware: FirmwareStates
     await firmware.restore_variables(source.id, variables(driver, "entry"))
     await firmware.copy(source.id, clone.id)
     assert await firmware.read_variables(clone.id, generation=1) == variables(driver, "entry")
+
+
+async def test_files_of_a_backup_replace_those_of_another_vm(driver: Driver, firmware: FirmwareStates) -> None:
+    source, target = (driver.spec(name, firmware=Firmware.UEFI, tpm=True) for name in ("source", "target"))
+    for spec in (source, target):
+        await driver.domains.define(spec)
+    assert await firmware.read_files(source.id) == {}
+    await firmware.restore_variables(source.id, variables(driver, "entry"))
+    await driver.domains.start(source.id, generation=1)
+    await driver.domains.power_off(source.id, generation=1)
+    files = await firmware.read_files(source.id)
+    assert files.keys() == {UEFI_FILE, TPM_FILE}
+    await firmware.restore_variables(target.id, variables(driver, "own"))
+    await firmware.write_files(target.id, files)
+    assert await firmware.read_files(target.id) == files
+    await driver.domains.start(target.id, generation=1)  # swtpm can open its file
+    with pytest.raises(HostError, match="runs"):
+        await firmware.write_files(target.id, {})
+    await driver.domains.power_off(target.id, generation=1)
+    await firmware.write_files(target.id, {})
+    assert kept_state(driver, target) == (False, False)

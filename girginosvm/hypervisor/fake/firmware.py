@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
+from girginosvm.core.backup.firmware_files import TPM_FILE, UEFI_FILE
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.host_types import Firmware, ObservedDomain
 from girginosvm.hypervisor.fake.domains import FakeDomains
@@ -52,6 +54,27 @@ class FakeFirmwareStates:
             with self._state.edit(section) as files:
                 if vm in files:
                     files[clone] = files[vm]
+
+    async def read_files(self, vm: str) -> dict[str, bytes]:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.read_files")
+        found = {name: self._state.section(section).get(vm) for name, section in self._sections(vm).items()}
+        return {name: str(text).encode() for name, text in found.items() if text}
+
+    async def write_files(self, vm: str, files: Mapping[str, bytes]) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.write_files")
+        if self._domains.has_guest(vm):
+            raise HostError("uefi-variables-unusable", f"cannot replace the UEFI variables and the TPM: {vm} runs")
+        for name, section in self._sections(vm).items():
+            with self._state.edit(section) as entries:
+                entries.pop(vm, None)
+                entries.update({vm: files[name].decode()} if name in files else {})
+
+    def _sections(self, vm: str) -> dict[str, str]:
+        """Return the section for each file that a VM can have."""
+        has_uefi = self._require_definition(vm).firmware is Firmware.UEFI
+        return {TPM_FILE: "tpms"} | ({UEFI_FILE: "uefi_variables"} if has_uefi else {})
 
     def _require_definition(self, vm: str) -> ObservedDomain:
         domain = self._domains.definition(vm)

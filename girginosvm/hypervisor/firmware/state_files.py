@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import glob
 import os
 import shutil
@@ -15,6 +16,7 @@ from girginosvm.hypervisor.storage.qemu_img import qemu_img
 
 VARIABLES_DIRECTORY: Final = Path("/var/lib/libvirt/qemu/nvram")
 TPM_DIRECTORY: Final = Path("/var/lib/libvirt/swtpm")
+_TPM_STATE: Final = "tpm2/tpm2-00.permall"  # keys and sealed data; the other files matter only to a suspended guest
 _MAX_IMAGE_BYTES: Final = 64 * MIB
 
 
@@ -77,6 +79,30 @@ def copy_tpm(source: Path, target: Path) -> None:
             _copy_owner(file, copy / file.name)
         fsync_path(copy)
         fsync_path(copy.parent)
+
+
+def read_tpm(directory: Path) -> bytes:
+    """Return the permanent state of a TPM, which is empty if there is none. swtpm may be running."""
+    try:
+        return (directory / _TPM_STATE).read_bytes()
+    except FileNotFoundError:
+        return b""
+
+
+def write_tpm(directory: Path, state: bytes) -> None:
+    """Replace the state of a TPM, or delete it if ``state`` is empty. libvirt gives the files to swtpm's user."""
+    with contextlib.suppress(FileNotFoundError):
+        shutil.rmtree(directory)
+    if not state:
+        return
+    file = directory / _TPM_STATE
+    for folder, mode in ((directory.parent, 0o711), (directory, 0o711), (file.parent, 0o700)):
+        if not folder.exists():
+            folder.mkdir()
+            folder.chmod(mode)  # whatever the umask is
+            fsync_path(folder.parent)
+    write_file(file, state)
+    fsync_path(file.parent)
 
 
 def _copy_owner(source: Path, target: Path) -> None:

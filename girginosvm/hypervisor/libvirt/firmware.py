@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import libvirt
 
+from girginosvm.core.backup.firmware_files import TPM_FILE, UEFI_FILE
 from girginosvm.core.errors import HostError
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.firmware import state_files
@@ -96,11 +97,29 @@ class LibvirtFirmwareStates:
         tpms = self._local(state_files.TPM_DIRECTORY)
         with _as_host_error("copy the UEFI variables and the TPM"):
             if source and target and (image := await _read_own_image(source)):
-                template = await state_files.read_image(target.template)
-                is_same_build = len(template) == len(image)
-                await _write_image(target, image if is_same_build else write_variables(template, read_variables(image)))
+                await _write_foreign_image(target, image)
             if (tpms / vm).exists():
                 await asyncio.to_thread(state_files.copy_tpm, tpms / vm, tpms / clone)
+
+    async def read_files(self, vm: str) -> dict[str, bytes]:
+        """See ``FirmwareStates``."""
+        file = await self._find_file(vm)
+        with _as_host_error("read the UEFI variables and the TPM"):
+            image = file and await _read_own_image(file)
+            tpm = await asyncio.to_thread(state_files.read_tpm, self._local(state_files.TPM_DIRECTORY) / vm)
+        return {name: content for name, content in ((UEFI_FILE, image), (TPM_FILE, tpm)) if content}
+
+    async def write_files(self, vm: str, files: Mapping[str, bytes]) -> None:
+        """See ``FirmwareStates``."""
+        if await self._connection.call(f"looking up {vm}", lambda connection: find_running(connection, vm) is not None):
+            raise HostError("uefi-variables-unusable", f"cannot replace the UEFI variables and the TPM: {vm} runs")
+        file, tpm = await self._find_file(vm), self._local(state_files.TPM_DIRECTORY) / vm
+        with _as_host_error("restore the UEFI variables and the TPM"):
+            if file is not None and UEFI_FILE in files:
+                await _write_foreign_image(file, files[UEFI_FILE])
+            elif file is not None:
+                file.path.unlink(missing_ok=True)
+            await asyncio.to_thread(state_files.write_tpm, tpm, files.get(TPM_FILE, b""))
 
     async def _find_file(self, vm: str, generation: int | None = None) -> VariableFile | None:
         def find(connection: Any) -> VariableFile | None:
@@ -156,6 +175,12 @@ async def _read_own_image(file: VariableFile) -> bytes | None:
             is_new = file.template.is_file() and image == await state_files.read_image(file.template)
             return None if is_new else image
     raise HostError("uefi-variables-unusable", "cannot read the UEFI variables: the guest keeps changing them")
+
+
+async def _write_foreign_image(file: VariableFile, image: bytes) -> None:
+    """Give a domain the variables in the flash image of another one, which may have another build of the firmware."""
+    template = await state_files.read_image(file.template)
+    await _write_image(file, image if len(template) == len(image) else write_variables(template, read_variables(image)))
 
 
 async def _write_image(file: VariableFile, image: bytes) -> None:

@@ -1,0 +1,221 @@
+"""An open destination: its files and its repositories, with retries."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import re
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import BinaryIO, Final, TypeVar
+
+from girginosvm.backup.stores.directory import DirectoryFiles
+from girginosvm.backup.stores.files import PARTIAL_DIRECTORY, Files, TransferError, is_abandoned
+from girginosvm.backup.stores.rclone import RcloneFiles
+from girginosvm.core.backoff import retry_delay_s
+from girginosvm.core.backup.destinations import DestinationSpec, FileKind, Store
+from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.texts.phrases import phrase
+
+T = TypeVar("T")
+_FIRST_RETRY_S: Final = 0.25
+_MAX_RETRY_S: Final = 30
+_RESTIC_NAME: Final = re.compile("[0-9a-f]{64}")
+_RESTIC_DIRECTORIES: Final = ("data", "index", "snapshots", "keys", "locks")
+
+
+@contextlib.contextmanager
+def open_destination(spec: DestinationSpec, bandwidth_bytes_s: int = 0, retry_s: float = 600) -> Iterator[Destination]:
+    """Open a destination for a block. It is contacted at the first use.
+
+    A step that fails is repeated for ``retry_s``. ``bandwidth_bytes_s`` limits all threads together; 0 is no limit.
+    """
+    is_local = spec.kind == "local"
+    files = DirectoryFiles(Path(spec.path), bandwidth_bytes_s) if is_local else RcloneFiles(spec, bandwidth_bytes_s)
+    with contextlib.closing(Destination(spec.name, files, retry_s)) as destination:
+        yield destination
+
+
+class Destination:
+    """The files below a destination, by relative paths. It can be used by several threads.
+
+    Raises HostError ``destination-failed`` or ``destination-full`` when the retries are used up.
+    """
+
+    def __init__(self, name: str, files: Files, retry_s: float) -> None:
+        self._name = name
+        self._files = files
+        self._retry_s = retry_s
+        self._closed = threading.Event()
+        self._has_cleaned_up = False
+
+    def repository(self, path: str) -> Store:
+        """Return the files of the restic repository in a directory."""
+        return _Repository(self, _checked(path))
+
+    def write(self, path: str, data: bytes) -> None:
+        """Write a file, which appears complete or not at all."""
+        self._write(path, io.BytesIO(data), len(data))
+
+    def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
+        """Return a file or a part of it; fewer bytes if it ends earlier. Raises FileMissing."""
+
+        def attempt() -> bytes:
+            target = io.BytesIO()
+            self._files.read(_checked(path), target, offset, length)
+            return target.getvalue()
+
+        return self._retry(attempt)
+
+    def upload(self, path: str, file: str | Path) -> None:
+        """Copy a file of this host to the destination, where it appears complete or not at all."""
+        with open(file, "rb") as source:
+            self._write(path, source, os.fstat(source.fileno()).st_size)
+
+    def download(self, path: str, file: str | Path) -> None:
+        """Copy a file to this host, where only its owner can read it. Raises FileMissing; a failure leaves no file."""
+
+        def attempt() -> None:
+            with _DownloadedFile(file) as target:
+                self._files.read(_checked(path), target, 0, None)
+
+        try:
+            self._retry(attempt)
+        except BaseException:
+            Path(file).unlink(missing_ok=True)
+            raise
+
+    def list_files(self, directory: str, *, recursive: bool = False) -> dict[str, int]:
+        """Return the sizes of the files in a directory by their base names. A missing directory is empty."""
+        return self._retry(lambda: self._files.list_files(directory and _checked(directory), recursive=recursive))
+
+    def list_directories(self, directory: str) -> list[str]:
+        """Return the sorted names of the directories in a directory. The top one is the empty text."""
+        names = self._retry(lambda: self._files.list_directories(directory and _checked(directory)))
+        return sorted(name for name in names if directory or name != PARTIAL_DIRECTORY)
+
+    def create_directory(self, directory: str) -> None:
+        """Create a directory, if restic needs it at this kind of destination."""
+        self._retry(lambda: self._files.create_directory(_checked(directory)))
+
+    def delete(self, path: str) -> None:
+        """Delete a file, if it exists."""
+        self._retry(lambda: self._files.delete(_checked(path)))
+
+    def delete_tree(self, directory: str) -> None:
+        """Delete a directory with all that is in it, if it exists."""
+        self._retry(lambda: self._files.delete_tree(_checked(directory)))
+
+    def restic_environment(self, directory: str) -> dict[str, str]:
+        """Return the variables with which restic finds the repository in a directory."""
+        return self._retry(lambda: self._files.restic_environment(_checked(directory)))
+
+    def close(self) -> None:
+        """End all connections, and the retries of other threads."""
+        self._closed.set()
+        self._files.close()
+
+    def _write(self, path: str, source: BinaryIO, size: int) -> None:
+        def attempt() -> None:
+            source.seek(0)
+            self._files.write(_checked(path), source, size)
+
+        if not self._has_cleaned_up:
+            self._has_cleaned_up = True
+            self._delete_abandoned_files()
+        self._retry(attempt)
+
+    def _delete_abandoned_files(self) -> None:
+        """Delete what killed workers have left. If that fails, the next worker tries again."""
+        with contextlib.suppress(TransferError):
+            for name in filter(is_abandoned, self._files.list_files(PARTIAL_DIRECTORY, recursive=False)):
+                self._files.delete(f"{PARTIAL_DIRECTORY}/{name}")
+
+    def _retry(self, attempt: Callable[[], T]) -> T:
+        failures, deadline = 0, None
+        while True:
+            try:
+                return attempt()
+            except TransferError as error:
+                failures, deadline = failures + 1, deadline or time.monotonic() + self._retry_s
+                delay_s = retry_delay_s(failures, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
+                left_s = deadline - time.monotonic()
+                if error.is_permanent or left_s <= 0 or self._closed.wait(min(delay_s, left_s)):
+                    raise self._to_problem(error) from error
+
+    def _to_problem(self, error: TransferError) -> HostError:
+        if error.is_full:
+            detail = phrase("destination {name} is full: {reason}", name=self._name, reason=error)
+            return HostError("destination-full", detail, hint=phrase("free space there, or keep fewer backups"))
+        detail = phrase("cannot use destination {name}: {reason}", name=self._name, reason=error)
+        return HostError("destination-failed", detail, hint=f"girginosvm backup destination test {self._name}")
+
+
+class _DownloadedFile(io.BufferedWriter):
+    """A new file of this host. Its errors are not taken for those of the destination."""
+
+    def __init__(self, path: str | Path) -> None:
+        self._path = path
+        with self._own_errors():
+            super().__init__(io.FileIO(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w"))
+
+    def write(self, data: bytes, /) -> int:  # type: ignore[override]
+        with self._own_errors():
+            return super().write(data)
+
+    def close(self) -> None:
+        with self._own_errors():
+            super().close()
+
+    @contextlib.contextmanager
+    def _own_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise disk_error("destination-failed", phrase("cannot write {path}", path=self._path), error) from error
+
+
+class _Repository:
+    """See ``Store``. The layout is restic's default one."""
+
+    def __init__(self, destination: Destination, path: str) -> None:
+        self._destination = destination
+        self._path = path
+
+    def create(self) -> None:
+        for name in _RESTIC_DIRECTORIES:
+            self._destination.create_directory(f"{self._path}/{name}")
+
+    def save(self, kind: FileKind, name: str, data: bytes) -> None:
+        self._destination.write(self._file(kind, name), data)
+
+    def load(self, kind: FileKind, name: str, offset: int = 0, length: int | None = None) -> bytes:
+        return self._destination.read(self._file(kind, name), offset, length)
+
+    def list(self, kind: FileKind) -> dict[str, int]:
+        if kind == "config":
+            return {name: size for name, size in self._destination.list_files(self._path).items() if name == kind}
+        sizes = self._destination.list_files(f"{self._path}/{kind}", recursive=kind == "data")
+        return {name: size for name, size in sizes.items() if _RESTIC_NAME.fullmatch(name)}
+
+    def delete(self, kind: FileKind, name: str) -> None:
+        self._destination.delete(self._file(kind, name))
+
+    def restic_environment(self) -> dict[str, str]:
+        return self._destination.restic_environment(self._path)
+
+    def _file(self, kind: FileKind, name: str) -> str:
+        if kind == "config":
+            return f"{self._path}/config"
+        return f"{self._path}/data/{name[:2]}/{name}" if kind == "data" else f"{self._path}/{kind}/{name}"
+
+
+def _checked(path: str) -> str:
+    """Return a path without a slash at its end. Raises ValueError if it does not lead below the destination."""
+    path = path.removesuffix("/")
+    if not {"", ".", ".."}.isdisjoint(path.split("/")):
+        raise ValueError(f"{path!r} is no path below a destination")
+    return path

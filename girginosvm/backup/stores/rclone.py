@@ -1,0 +1,200 @@
+"""The files of a remote destination, through rclone."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import http.client
+import threading
+from collections.abc import Iterator
+from http import HTTPStatus
+from typing import Any, BinaryIO, Final
+from urllib.parse import quote
+
+import msgspec
+
+from girginosvm.backup.stores.files import BLOCK_BYTES, TransferError, new_partial_path
+from girginosvm.backup.stores.rclone_server import USER, RcloneServer
+from girginosvm.core.backup.destinations import DestinationSpec, FileMissing
+
+# rclone notices a silent server after 2 minutes. This is for an rclone that hangs, and must allow for large lists.
+_TIMEOUT_S: Final = 900
+# These show a file only after its upload has ended. The others write in place, so we rename.
+_ATOMIC_KINDS: Final = ("s3", "gdrive")
+_LIST_OPTIONS: Final = {"noModTime": True, "noMimeType": True}
+
+
+class _Entry(msgspec.Struct, frozen=True, rename="pascal"):
+    name: str
+    size: int
+    is_dir: bool
+
+
+class _Listing(msgspec.Struct, frozen=True):
+    entries: list[_Entry] = msgspec.field(name="list")
+
+
+class _DirectoryMissing(TransferError):
+    """The server answers, and does not have a directory."""
+
+
+class RcloneFiles:
+    """See ``Files``. rclone is started at the first use, and again if it has ended."""
+
+    def __init__(self, spec: DestinationSpec, bandwidth_bytes_s: int = 0) -> None:
+        self._spec = spec
+        self._bandwidth_bytes_s = bandwidth_bytes_s
+        self._lock = threading.Lock()
+        self._server: RcloneServer | None = None
+        self._is_closed = False
+
+    def write(self, path: str, source: BinaryIO, size: int) -> None:
+        """See ``Files``."""
+        if self._spec.kind in _ATOMIC_KINDS:
+            self._post(path, source, size)
+            return
+        partial, remote = new_partial_path(), self._running().remote
+        try:
+            self._post(partial, source, size)
+            self._call("movefile", srcFs=remote, srcRemote=partial, dstFs=remote, dstRemote=path)
+        except TransferError:
+            with contextlib.suppress(TransferError):
+                self.delete(partial)
+            raise
+
+    def read(self, path: str, target: BinaryIO, offset: int, length: int | None) -> None:
+        """See ``Files``."""
+        if length == 0:
+            return
+        try:
+            self._get(path, target, offset, length)
+        except TransferError:
+            size = self._size_of(path)  # rclone 1.60 answers every failure with "not found"
+            if size is None:
+                raise FileMissing(path) from None
+            if size > offset:
+                raise
+
+    def list_files(self, directory: str, *, recursive: bool) -> dict[str, int]:
+        """See ``Files``."""
+        return {entry.name: entry.size for entry in self._list(directory, recursive) if not entry.is_dir}
+
+    def list_directories(self, directory: str) -> list[str]:
+        """See ``Files``."""
+        return [entry.name for entry in self._list(directory, recursive=False) if entry.is_dir]
+
+    def create_directory(self, directory: str) -> None:
+        """rclone creates directories with their first file."""
+
+    def delete(self, path: str) -> None:
+        """See ``Files``."""
+        server = self._running()
+        try:
+            # Not by the remote control: the REST server would remember the file.
+            with self._request(server, server.data_port, "DELETE", path) as response:
+                if response.status != HTTPStatus.OK:
+                    raise server.to_error(f"{path}: {response.reason}")
+        except TransferError as error:
+            if self._size_of(path) is not None:
+                raise server.to_error(server.logged_error(path) or str(error)) from error
+
+    def delete_tree(self, directory: str) -> None:
+        """See ``Files``."""
+        try:
+            self._call("purge", fs=self._running().remote, remote=directory)
+        except TransferError:
+            if self._list(directory, recursive=False):
+                raise
+
+    def restic_environment(self, directory: str) -> dict[str, str]:
+        """See ``Files``."""
+        server = self._running()
+        return {
+            "RESTIC_REPOSITORY": f"rest:http://127.0.0.1:{server.data_port}/{quote(directory)}/",
+            "RESTIC_REST_USERNAME": USER,
+            "RESTIC_REST_PASSWORD": server.password,
+        }
+
+    def close(self) -> None:
+        """See ``Files``."""
+        with self._lock:
+            self._is_closed = True
+            if self._server is not None:
+                self._server.stop()
+
+    def _running(self) -> RcloneServer:
+        with self._lock:
+            if self._is_closed:
+                raise TransferError("the destination was closed", is_permanent=True)
+            if self._server is None or not self._server.is_running:
+                self._server = RcloneServer(self._spec, self._bandwidth_bytes_s)
+            return self._server
+
+    def _post(self, path: str, source: BinaryIO, size: int) -> None:
+        server, headers = self._running(), {"Content-Length": str(size)}
+        try:
+            with self._request(server, server.data_port, "POST", path, source, headers) as response:
+                if response.status != HTTPStatus.OK:
+                    raise server.to_error(f"{path}: {response.reason}")
+        except TransferError as error:
+            raise server.to_error(server.logged_error(path) or str(error)) from error
+
+    def _get(self, path: str, target: BinaryIO, offset: int, length: int | None) -> None:
+        server, is_part = self._running(), offset > 0 or length is not None
+        headers = {"Range": f"bytes={offset}-{'' if length is None else offset + length - 1}"} if is_part else {}
+        with self._request(server, server.data_port, "GET", path, None, headers) as response:
+            if response.status != (HTTPStatus.PARTIAL_CONTENT if is_part else HTTPStatus.OK):
+                raise server.to_error(f"{path}: the server did not send the file")
+            while block := response.read(BLOCK_BYTES):
+                target.write(block)
+            if response.length:
+                raise server.to_error(f"{path}: the transfer ended early")
+
+    def _size_of(self, path: str) -> int | None:
+        directory, _, name = path.rpartition("/")
+        return self.list_files(directory, recursive=False).get(name)
+
+    def _list(self, directory: str, recursive: bool) -> list[_Entry]:
+        options = _LIST_OPTIONS | {"recurse": recursive}
+        try:
+            answer = self._call("list", fs=self._running().remote, remote=directory, opt=options)
+        except _DirectoryMissing:
+            return []
+        return msgspec.json.decode(answer, type=_Listing).entries
+
+    def _call(self, operation: str, **parameters: Any) -> bytes:
+        """Run an operation of the remote control (rclone.org/rc)."""
+        server, body = self._running(), msgspec.json.encode(parameters)
+        headers = {"Content-Type": "application/json"}
+        with self._request(server, server.control_port, "POST", f"operations/{operation}", body, headers) as response:
+            answer = response.read()
+        if response.status == HTTPStatus.OK:
+            return answer
+        try:
+            reason = str(msgspec.json.decode(answer)["error"])
+        except (msgspec.DecodeError, KeyError, TypeError):
+            reason = response.reason
+        raise _DirectoryMissing(reason) if reason.endswith("directory not found") else server.to_error(reason)
+
+    @staticmethod
+    @contextlib.contextmanager
+    def _request(
+        server: RcloneServer,
+        port: int,
+        method: str,
+        path: str,
+        body: bytes | BinaryIO | None = None,
+        headers: dict[str, str] | None = None,
+    ) -> Iterator[http.client.HTTPResponse]:
+        login = base64.b64encode(f"{USER}:{server.password}".encode()).decode()
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=_TIMEOUT_S, blocksize=BLOCK_BYTES)
+        try:
+            connection.request(method, f"/{quote(path)}", body, {"Authorization": f"Basic {login}", **(headers or {})})
+            with connection.getresponse() as response:
+                yield response
+        except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, TimeoutError):
+                server.stop()
+            raise server.to_error(f"rclone: {error}") from error
+        finally:
+            connection.close()

@@ -1,0 +1,130 @@
+"""Where backups go, and the key that they are encrypted with."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, Protocol
+
+import msgspec
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
+
+DestinationKind = Literal["local", "ftp", "sftp", "s3", "webdav", "gdrive"]
+FileKind = Literal["data", "index", "snapshots", "keys", "locks", "config"]
+# A directory without this file is not used: the share that belongs there is not mounted.
+MARKER_NAME: Final = "girginosvm-destination"
+
+
+class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The settings of a destination that are no secrets. Each kind uses some of them.
+
+    ``host_key`` is the pinned key of an SFTP server, as type and Base64. ``shared`` is true for a directory on a
+    network file system.
+    """
+
+    kind: DestinationKind
+    path: str = ""
+    host: str = ""
+    port: int = 0
+    url: str = ""
+    user: str = ""
+    bucket: str = ""
+    region: str = ""
+    access_key: str = ""
+    client_id: str = ""
+    shared_drive: str = ""
+    host_key: str = ""
+    ca_cert: str = ""
+    insecure: bool = False
+    shared: bool = False
+
+    @property
+    def location(self) -> str:
+        """The place as one text, for people."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        server = {
+            "s3": f"{self.url}/{self.bucket}" if self.url else f"s3://{self.bucket}",
+            "webdav": self.url,
+            "gdrive": f"gdrive://{self.shared_drive}".removesuffix("/"),
+        }.get(self.kind, f"{self.kind}://{self.user}@{host}{f':{self.port}' if self.port else ''}")
+        return self.path if self.kind == "local" else f"{server}/{self.path}".rstrip("/")
+
+
+class DestinationSpec(DestinationSettings, frozen=True, kw_only=True):
+    """A destination with its decrypted secrets. It travels only to the worker.
+
+    ``secrets`` may have ``password``, ``private_key``, ``secret_key``, ``client_secret``, ``drive_token`` and
+    ``service_account``.
+    """
+
+    id: str
+    name: str
+    secrets: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        return f"DestinationSpec({self.name})"
+
+
+class RepositorySpec(msgspec.Struct, frozen=True):
+    """A restic repository at ``path`` below a destination. ``password`` is the text of a recovery key."""
+
+    destination: DestinationSpec
+    path: str
+    password: str
+
+    def __repr__(self) -> str:
+        return f"RepositorySpec({self.destination.name}, {self.path})"
+
+
+class RecoveryKey(msgspec.Struct, frozen=True):
+    """An ``age`` identity, whose text is also the password of repositories.
+
+    The ID is derived from the text, so a key has the same one in every cluster. ``repository_suffix`` is appended to
+    the names of its repositories; the first key of a cluster has none.
+    """
+
+    id: str
+    text: str
+    repository_suffix: str = ""
+
+    def __repr__(self) -> str:
+        return f"RecoveryKey({self.id})"
+
+
+class FileMissing(HostError):
+    """The destination answers, and does not have a file."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__("backup-file-missing", phrase("the destination does not have the file {path}", path=path))
+
+
+class Store(Protocol):
+    """The files of one restic repository. It can be used by several threads.
+
+    Each method retries by itself, and then raises HostError ``destination-failed`` or ``destination-full``. The name
+    of the kind ``config`` is ignored.
+    """
+
+    def create(self) -> None:
+        """Create the directories of the repository, unless they exist."""
+        ...
+
+    def save(self, kind: FileKind, name: str, data: bytes) -> None:
+        """Write a file. It appears complete or not at all."""
+        ...
+
+    def load(self, kind: FileKind, name: str, offset: int = 0, length: int | None = None) -> bytes:
+        """Return a file or a part of it; fewer bytes if it ends earlier. Raises FileMissing."""
+        ...
+
+    def list(self, kind: FileKind) -> dict[str, int]:
+        """Return the size of each file by its name. A repository that does not exist has no files."""
+        ...
+
+    def delete(self, kind: FileKind, name: str) -> None:
+        """Delete a file, if it exists."""
+        ...
+
+    def restic_environment(self) -> dict[str, str]:
+        """Return the variables with which restic finds the repository, as long as the destination is open."""
+        ...

@@ -5,8 +5,8 @@ Deletions, clones, moves and joins are made from these declarations, so that the
     Holding("vm_note", vm=Delete(), clone=Copy(), join=Copy())
     Holding("backup", vm=Keep(), pool=Block(phrase("backups are in it"), named_by="name"))
 
-A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image`` or ``network`` has the ID of the object.
-``where`` replaces that by another SQL condition, in which ``?1`` is the ID.
+A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image``, ``network`` or ``destination`` has the ID
+of the object. ``where`` replaces that by another SQL condition, in which ``?1`` is the ID.
 
 The rules also apply to old log entries. So one that is added to a released table needs the ``level`` of the next
 release. A rule for a new table needs none.
@@ -23,7 +23,7 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 
 # Each kind is also the name of the table of its objects, which has the columns ``id`` and ``name``.
-Kind = Literal["vm", "node", "pool", "image", "network"]
+Kind = Literal["vm", "node", "pool", "image", "network", "destination"]
 KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
 Value = str | int | None
 
@@ -110,6 +110,7 @@ class Holding(msgspec.Struct, frozen=True):
     pool: Rules = ()
     image: Rules = ()
     network: Rules = ()
+    destination: Rules = ()
     # Rows that are deleted with their VM need ``clone`` and ``join``. If they also name a node, they need ``move``.
     clone: Copy | NoCopy | None = None
     join: Copy | NoCopy | Block | None = None

@@ -51,6 +51,7 @@ FEATURES: Final = (
     "reprotection",
     "replication_network",
     "disk_change",
+    "backup_destination",
     "vm_backup",
 )
 

@@ -23,7 +23,7 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 
 # Each kind is also the name of the table of its objects, which has the columns ``id`` and ``name``.
-Kind = Literal["vm", "node", "pool", "image", "network", "destination"]
+Kind = Literal["vm", "node", "pool", "image", "network", "destination", "backup_key"]
 KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
 Value = str | int | None
 
@@ -111,6 +111,7 @@ class Holding(msgspec.Struct, frozen=True):
     image: Rules = ()
     network: Rules = ()
     destination: Rules = ()
+    backup_key: Rules = ()  # it has no name, so a hint must not be a function
     # Rows that are deleted with their VM need ``clone`` and ``join``. If they also name a node, they need ``move``.
     clone: Copy | NoCopy | None = None
     join: Copy | NoCopy | Block | None = None

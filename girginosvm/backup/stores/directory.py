@@ -19,8 +19,23 @@ from girginosvm.core.texts.phrases import phrase
 
 _MARKER_TEXT: Final = b"girginosvm writes backups into this directory only while this file exists.\n"
 _NETWORK_FILE_SYSTEMS: Final = frozenset(
-    ("nfs", "nfs4", "cifs", "smb3", "ceph", "gfs2", "ocfs2", "lustre", "virtiofs", "9p")
-    + ("fuse.glusterfs", "fuse.ceph-fuse", "fuse.sshfs", "fuse.rclone", "fuse.s3fs")
+    (
+        "nfs",
+        "nfs4",
+        "cifs",
+        "smb3",
+        "ceph",
+        "gfs2",
+        "ocfs2",
+        "lustre",
+        "virtiofs",
+        "9p",
+        "fuse.glusterfs",
+        "fuse.ceph-fuse",
+        "fuse.sshfs",
+        "fuse.rclone",
+        "fuse.s3fs",
+    )
 )
 
 

@@ -61,7 +61,7 @@ class RcloneServer:
         self._process = self._start(settings.variables, settings.files)
         threading.Thread(target=self._read_log, name="rclone-log", daemon=True).start()
         with self._changed:
-            self._changed.wait_for(lambda: self._has_ended or len(self._ports) == 2, _START_TIMEOUT_S)  # noqa: PLR2004
+            self._changed.wait_for(lambda: self._has_ended or len(self._ports) == 2, _START_TIMEOUT_S)
         try:
             self.data_port, self.control_port = self._ports["restic REST API"], self._ports["remote control"]
         except KeyError:

@@ -20,10 +20,14 @@ def main() -> int:
 
         sys.stdout.write(f"{prog} {__version__}\n")
         return 0
-    if command == "help" and words[1:] in (["agent"], ["raft"], ["guard"], ["selftest"]):
+    if command == "help" and words[1:] in (["agent"], ["raft"], ["guard"], ["worker"], ["selftest"]):
         command, words = words[1], [words[1], "--help"]
     if command in ("raft", "agent", "guard", "selftest", "__selftest"):
         return _run_daemon(command, words[1:])
+    if command == "worker":
+        from girginosvm.daemon.worker import main as worker
+
+        return worker.main(words[1:])
     if command == "__migration-channel":
         from girginosvm.hypervisor.migration import channel
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 from girginosvm.core.action import Command
+from girginosvm.core.backup.jobs import Workers
 from girginosvm.core.clock import Clock, LogClock
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.network_types import InterfaceFilter
@@ -70,6 +71,7 @@ class NodeContext:
         is_fully_connected: Callable[[], Awaitable[bool]] = _always,
         silence_at_leader_ms: Callable[[str], Awaitable[int]] = _no_silence,
         open_probes: Callable[[], Probes] | None = None,
+        workers: Workers | None = None,
     ) -> None:
         self.node = node
         self.node_name = node_name
@@ -88,6 +90,8 @@ class NodeContext:
         self.log = log
         # Percent of running work, by the id of its VM or image. Only this node has it.
         self.progress = progress
+        # Runs long jobs, such as backups, in processes of their own.
+        self.workers = workers or Workers(clock)
         # Starts a round of another feature's reconciler, after a change on the host that no table shows.
         self.trigger = trigger
         # The same without the pause between two rounds, for the steps of a failover.

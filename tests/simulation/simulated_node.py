@@ -30,6 +30,7 @@ from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support import node_audit
 from tests.support.feature_engine import NODE, START_MS, Engine
+from tests.support.stand_in_workers import StandInWorkers
 
 
 class _Selector(selectors.SelectSelector):
@@ -137,6 +138,7 @@ class Node:
             propose=self._propose,
             decrypt=str,
             clock=self._clock,
+            workers=StandInWorkers(self._clock),
             log=Logger(level="error"),
             progress={},
             trigger=self.wake,

@@ -19,6 +19,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import NODE, Engine
+from tests.support.stand_in_workers import StandInWorkers
 
 
 class Clock:
@@ -55,6 +56,7 @@ class ReconcilerHarness:
             propose=self._propose,
             decrypt=lambda text: text,
             clock=Clock(engine),
+            workers=StandInWorkers(Clock(engine)),
             log=Logger(level="error"),
             progress={},
             peers=peers,

@@ -978,4 +978,9 @@ export default {
   "a row does not fit the table {table}": "bir satır {table} tablosuna uymuyor",
   "there is no storage pool {name}": "{name} depolama havuzu yok",
   "there is no network {name}": "{name} ağı yok",
+  "the worker has failed": "işçi süreç başarısız oldu",
+  "cannot start a worker: {reason}": "işçi süreç başlatılamıyor: {reason}",
+  "the worker was killed by signal {number}": "işçi süreç {number} numaralı sinyalle sonlandırıldı",
+  "the worker was stopped before it had finished": "işçi süreç işini bitirmeden durduruldu",
+  "look for the cause in the journal of the node, such as a lack of memory, and try again": "nedeni (örneğin bellek yetersizliği) düğümün sistem günlüğünde arayın ve yeniden deneyin",
 };

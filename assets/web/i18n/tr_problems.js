@@ -402,4 +402,5 @@ export default {
   "title.vpc-missing": "VPC yok",
   "title.without-missing": "Kaybedilen düğümleri belirtin",
   "title.witness-only": "Bu düğüm bir tanık",
+  "title.worker-failed": "İşçi süreç başarısız oldu",
 };

@@ -34,6 +34,7 @@ from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation.service import InstallationService
 from girginosvm.daemon.secrets import HashingLimiter, Keyring, hash_password
+from girginosvm.daemon.worker.client import SOCKET_NAME, ProcessWorkers
 from girginosvm.features.auth.commands import SetPassword
 from girginosvm.features.auth.tokens import expected_actor_rows
 from girginosvm.features.center.acme_commands import OrderCertificate
@@ -179,6 +180,10 @@ def _build_context(
         is_fully_connected=partial(is_fully_connected, raft_client.status),
         silence_at_leader_ms=raft_client.silence_at_leader_ms,
         open_probes=partial(FakeProbes, identity.member) if base.config.fake_host else TcpProbes,
+        # A simulated host has no guests that need the processors more.
+        workers=ProcessWorkers(
+            base.clock, base.config.runtime_path(SOCKET_NAME), lowers_priority=not base.config.fake_host
+        ),
     )
 
 

@@ -44,6 +44,7 @@ from girginosvm.state.state_machine import SqliteStateMachine
 from tests.simulation.failover.simulated_drivers import MemoryState, NoEffect, SimulatedMigrations
 from tests.support.fake_network import answered_addresses, forget_network, open_taps
 from tests.support.feature_engine import START_MS
+from tests.support.stand_in_workers import StandInWorkers
 
 RECONCILERS = (
     NetworkReconciler,
@@ -224,6 +225,7 @@ class SimulatedNode:
             propose=self._propose,
             decrypt=lambda text: text,
             clock=self,
+            workers=StandInWorkers(self),
             log=self._log,
             progress={},
             trigger=controllers.trigger,

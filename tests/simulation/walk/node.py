@@ -13,6 +13,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.lease.guard import Guard
 from tests.simulation.walk.host import Host
 from tests.simulation.walk.loop import Process, require_alive
+from tests.support.stand_in_workers import StandInWorkers
 
 _RESTART_S = 2
 
@@ -98,6 +99,7 @@ class Node:
             propose=propose,
             decrypt=self.cluster.keyring.decrypt,
             clock=self._world,
+            workers=StandInWorkers(self._world),
             log=self._world.log,
             progress={},
             trigger=self.controllers.trigger,

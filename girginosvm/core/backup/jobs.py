@@ -1,0 +1,114 @@
+"""Jobs: work that takes long or needs other programs, and therefore runs in a worker process (ADR 0042).
+
+A job is a struct that names its function and the type of its result::
+
+    class CopyDisk(Job[CopiedDisk], frozen=True):
+        function = "disks.copy_disk"  # in daemon/worker/jobs/disks.py
+        path: str
+
+    def copy_disk(job: CopyDisk, progress: ReportProgress) -> CopiedDisk: ...
+
+The function of a job that serves something, such as a mount, is a generator. It yields its result when it is ready,
+and then blocks until it is cancelled.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, ClassVar, Final, Generic, NamedTuple, NoReturn, TypeVar, get_args, get_origin
+
+import msgspec
+
+from girginosvm.core.backup.transfer_rate import Transfer, TransferMeter
+from girginosvm.core.clock import Clock
+
+R = TypeVar("R")
+
+# Takes the bytes that are done, and the bytes of the whole job. Any thread may call it, as often as it likes.
+ReportProgress = Callable[[int, int], None]
+
+MAX_LONG_JOBS: Final = 2
+
+
+class Job(msgspec.Struct, Generic[R], frozen=True):
+    """The input of a function that runs in a worker. It may contain secrets, and is never logged or stored."""
+
+    # ``<module>.<function>`` below ``girginosvm.daemon.worker.jobs``.
+    function: ClassVar[str]
+    # False if a guest or a person waits for each read, so that the worker keeps the normal priority.
+    has_low_priority: ClassVar[bool] = True
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}(...)"
+
+
+def result_type(job: Job[Any]) -> Any:
+    """Return the type that the job's class gives to ``Job[...]``."""
+    bases = (base for kind in type(job).__mro__ for base in vars(kind).get("__orig_bases__", ()))
+    return next((get_args(base)[0] for base in bases if get_origin(base) is Job), Any)
+
+
+class JobCancelled(BaseException):
+    """Raised in the main thread of a cancelled job, and by its ``ReportProgress`` in any thread."""
+
+
+def wait_until_cancelled() -> NoReturn:
+    """Block the main thread of a job that serves something. Raises JobCancelled."""
+    while True:
+        threading.Event().wait(1)
+
+
+class Served(NamedTuple, Generic[R]):
+    """A job that serves something. ``ready``: what it has yielded. ``wait`` returns or raises when it ends early."""
+
+    ready: R
+    wait: Callable[[], Awaitable[object]]
+
+
+class Workers:
+    """Runs the jobs of one node. Subclasses say where."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._slots = asyncio.Semaphore(MAX_LONG_JOBS)
+        self._meters: dict[str, TransferMeter] = {}
+
+    async def run(self, job: Job[R], *, operation: str | None = None) -> R:
+        """Run the job and return its result, or raise its problem. ``operation`` is the id that shows its progress.
+
+        Cancelling the task ends the worker and all its programs, and waits for that.
+        """
+        async with self.serve(job, operation=operation) as served:
+            return served.ready
+
+    @contextlib.asynccontextmanager
+    async def serve(self, job: Job[R], *, operation: str | None = None) -> AsyncIterator[Served[R]]:
+        """Start the job, enter the block when it is ready, and end it when the block is left."""
+        meter = TransferMeter(self._clock)
+        if operation:
+            self._meters[operation] = meter
+        try:
+            async with self._start(job, meter.record) as served:
+                yield served
+        finally:
+            if operation and self._meters.get(operation) is meter:
+                del self._meters[operation]
+
+    def slot(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a block that at most ``MAX_LONG_JOBS`` tasks are in. The others wait in the order of their arrival."""
+        return self._slots
+
+    def has_free_slot(self) -> bool:
+        """Return whether ``slot`` would be entered without waiting."""
+        return not self._slots.locked()
+
+    def transfer_of(self, operation: str) -> Transfer | None:
+        """Return the progress of the operation's job; None if it has none on this node, or has reported nothing."""
+        meter = self._meters.get(operation)
+        return meter.read() if meter else None
+
+    def _start(self, job: Job[R], progress: ReportProgress) -> contextlib.AbstractAsyncContextManager[Served[R]]:
+        raise NotImplementedError(f"this context has no workers for {type(job).__name__}")

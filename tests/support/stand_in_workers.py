@@ -1,0 +1,43 @@
+"""Workers without processes, for simulations and unit tests."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from typing import Any
+
+import msgspec
+
+from girginosvm.core.backup.jobs import Job, ReportProgress, Served, Workers, result_type
+from girginosvm.core.clock import Clock
+from girginosvm.daemon.worker.protocol import find_function
+
+
+class StandInWorkers(Workers):
+    """Calls the real function of a job in the event loop, unless ``answers`` has a coroutine for the job's type.
+
+    Jobs and results are encoded and decoded, as on their way to a process. ``jobs`` lists all that were started.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        super().__init__(clock)
+        self.answers: dict[type, Callable[[Any, ReportProgress], Awaitable[Any]]] = {}
+        self.jobs: list[Job[Any]] = []
+
+    @contextlib.asynccontextmanager
+    async def _start(self, job: Job[Any], progress: ReportProgress) -> AsyncIterator[Served[Any]]:
+        job = _copy(job, type(job))
+        self.jobs.append(job)
+        await asyncio.sleep(0)
+        answer = self.answers.get(type(job))
+        result = await answer(job, progress) if answer else find_function(job)(job, progress)
+        if not isinstance(result, Generator):
+            yield Served(_copy(result, result_type(job)), asyncio.Event().wait)
+            return
+        with contextlib.closing(result):
+            yield Served(_copy(next(result), result_type(job)), asyncio.Event().wait)
+
+
+def _copy(value: object, kind: Any) -> Any:
+    return msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=kind)

@@ -1,0 +1,85 @@
+"""Jobs for the tests of workers. Their functions are their own methods, since the product has no module for them."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from girginosvm.core.backup.jobs import Job, ReportProgress, wait_until_cancelled
+from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
+
+
+class Surroundings(msgspec.Struct, frozen=True):
+    data: bytes
+    niceness: int
+    io_priority: str
+    visible_to_others: bytes
+
+
+class Echo(Job[Surroundings], frozen=True):
+    function = "run"
+    data: bytes
+
+    def run(self, progress: ReportProgress) -> Surroundings:
+        io_priority = subprocess.run(["ionice"], capture_output=True, text=True, check=True).stdout.strip()
+        visible = Path("/proc/self/cmdline").read_bytes() + Path("/proc/self/environ").read_bytes()
+        return Surroundings(self.data, os.nice(0), io_priority, visible)
+
+
+class Fail(Job[None], frozen=True):
+    function = "run"
+    how: str
+    secret: str = ""
+
+    def run(self, progress: ReportProgress) -> None:
+        if self.how == "problem":
+            raise Conflict("vm-busy", phrase("the worker has failed"), hint="wait")
+        if self.how == "full":
+            Path("/dev/full").write_bytes(b"x")
+        raise ValueError(self.secret)
+
+
+class Processes(msgspec.Struct, frozen=True):
+    keeper: int
+    job: int
+    program: int
+
+
+class Serve(Job[Processes], frozen=True):
+    """Starts a program and never ends it. Creates the file ``cleaned`` when it is cancelled."""
+
+    function = "run"
+    cleaned: str
+    hangs: bool = False
+    detaches: bool = True
+
+    def run(self, progress: ReportProgress) -> Iterator[Processes]:
+        program = subprocess.Popen(["sleep", "600"], start_new_session=self.detaches)
+        if self.hangs:
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        try:
+            progress(25, 100)
+            yield Processes(os.getppid(), os.getpid(), program.pid)
+            wait_until_cancelled()
+        finally:
+            Path(self.cleaned).touch()
+
+
+class Work(Job[None], frozen=True):
+    """Reports progress and never finishes. Creates the file ``cleaned`` when it is cancelled."""
+
+    function = "run"
+    cleaned: str
+
+    def run(self, progress: ReportProgress) -> None:
+        try:
+            progress(25, 100)
+            wait_until_cancelled()
+        finally:
+            Path(self.cleaned).touch()

@@ -118,6 +118,10 @@ class Holding(msgspec.Struct, frozen=True):
     move: Follow | Delete | Call | Keep | None = None
     # Ends the work that the rows stand for, when the VM is powered off or deleted by force.
     power_off: Call | None = None
+    # After a restore of the center, the rules for ``vm`` and ``node`` apply to all VMs and nodes. This one replaces
+    # them: ``Delete`` takes all rows or those of its ``where``, ``Call`` gets an empty ID, and the rows that ``Keep``
+    # has for a node are settings, which its host gets back when it joins.
+    restore: Delete | Call | Keep | None = None
     # Columns that are encrypted with the cluster key. A join encrypts them again, with that of the other cluster.
     sealed: tuple[str, ...] = ()
 

@@ -53,6 +53,8 @@ FEATURES: Final = (
     "disk_change",
     "backup_destination",
     "vm_backup",
+    "expected_vm",
+    "cluster_restore",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

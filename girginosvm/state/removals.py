@@ -54,7 +54,7 @@ def delete(tx: Tx, kind: Kind, object_id: str) -> None:
     The tables are taken last to first, since a later one may need the rows of an earlier one.
     """
     for table, rule in _rules(tx, reversed(tx.holdings), kind):
-        _apply(tx, table, rule, kind, object_id)
+        apply_rule(tx, table, rule, kind, object_id)
     tx.execute(f"DELETE FROM {kind} WHERE id = ?", (object_id,))
 
 
@@ -62,7 +62,7 @@ def follow_vm(tx: Tx, vm: str) -> None:
     """Change the rows of a VM whose own row has just got another node, or which has other disks on the same one."""
     for holding in tx.holdings:
         if holding.move is not None and applies(tx, holding.table, holding.move.level):
-            _apply(tx, holding.table, holding.move, "vm", vm)
+            apply_rule(tx, holding.table, holding.move, "vm", vm)
 
 
 def interrupt_work(tx: Tx, vm: str) -> None:
@@ -86,7 +86,8 @@ def _condition(rule: Block | Delete, kind: Kind) -> str:
     return rule.where or f"{kind} = ?1"
 
 
-def _apply(tx: Tx, table: str, rule: Rule | Follow, kind: Kind, object_id: str) -> None:
+def apply_rule(tx: Tx, table: str, rule: Rule | Follow, kind: Kind, object_id: str) -> None:
+    """Change the rows of one table as one of its rules says."""
     match rule:
         case Delete() if table in KINDS:
             for dependent in tx.column(

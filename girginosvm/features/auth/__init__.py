@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.auth import commands, queries, responses, schema, sessions, token_commands
 
@@ -35,6 +36,7 @@ MANIFEST: Final = Feature(
         sessions.ReplacePassword,
     ),
     schema=schema.CHANGES,
+    holdings=(Holding("session", restore=Delete()),),
     schema_names={responses.Identity: "Self", responses.UserResult: "Made"},
     admin_permissions=("token", "user"),
     event_messages={

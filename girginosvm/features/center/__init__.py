@@ -27,7 +27,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("center", node=Delete()),
+        Holding("center", node=Delete(), restore=Keep()),
         Holding("center_found", node=Delete()),
         Holding("center_acme", node=Keep()),
         Holding("center_challenge_found", node=Delete(level=3)),

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import BY_COMMAND, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.network import commands, queries, responses, schema, service, vpc
+from girginosvm.features.network import commands, expected_leases, queries, responses, schema, service, vpc
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -39,13 +39,25 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         # A host that joins again brings the networks that only it has along, under its new ID.
-        Holding("network", node=Delete(where="node = ?1 AND id NOT IN (SELECT network FROM vm_nic)", level=2)),
+        Holding(
+            "network",
+            node=Delete(where="node = ?1 AND id NOT IN (SELECT network FROM vm_nic)", level=2),
+            restore=Keep(),
+        ),
         Holding("network_problem", node=Delete(), network=Delete()),
         Holding("released_address", network=Delete()),
         Holding("reservation", network=Delete()),
-        # Leases go with their interface, which keeps the network from being deleted.
-        Holding("lease", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND),
-        Holding("lease6", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND),
+        # Leases go with their interface, which keeps the network from being deleted. Only those of
+        # expected VMs have none.
+        Holding(
+            "lease",
+            vm=Call(service.release),
+            network=Call(expected_leases.delete_with_network, level=3),
+            clone=BY_COMMAND,
+            join=BY_COMMAND,
+            restore=Keep(),
+        ),
+        Holding("lease6", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND, restore=Keep()),
         Holding("lease_history", vm=Keep()),
     ),
     schema_names={responses.LeaseInfo: "Leased"},

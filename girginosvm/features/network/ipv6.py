@@ -8,7 +8,7 @@ from typing import Final
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
 from girginosvm.core.host.networks import eui64_address, parse_address
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network import released
+from girginosvm.features.network import expected_leases, released
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.records import Network
 from girginosvm.features.network.reservations import is_reserved, require_not_reserved
@@ -67,6 +67,7 @@ def _requested_number(tx: Tx, network: Network, net: ipaddress.IPv6Network, requ
         raise Invalid("address-outside", detail, errors=(field_error("/address6", detail),))
     text = lease_text(network, address)
     require_not_reserved(tx, network, text)
+    expected_leases.require_not_reserved(tx, network.id, text)
     holder = tx.value(
         "SELECT name FROM lease6 JOIN vm ON vm.id = vm WHERE text = ? AND network = ? ORDER BY mac", (text, network.id)
     )

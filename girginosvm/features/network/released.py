@@ -29,6 +29,17 @@ def record(tx: Tx, vm: str, mac: str) -> None:
     tx.execute(_RECORD, (vm, mac, tx.index, tx.log_time_ms))
 
 
+def record_all_without_vm(tx: Tx) -> None:
+    """Note the addresses of all leases that have no VM, which are about to be deleted."""
+    tx.execute(
+        "INSERT OR REPLACE INTO released_address SELECT network, 4, address, ?1, ?2 FROM lease "
+        "WHERE vm NOT IN (SELECT id FROM vm) AND NOT EXISTS (SELECT 1 FROM lease other JOIN vm ON vm.id = other.vm "
+        "WHERE other.network = lease.network AND other.address = lease.address) UNION ALL SELECT network, 6, number, "
+        "?1, ?2 FROM lease6 WHERE vm NOT IN (SELECT id FROM vm) AND number IS NOT NULL ORDER BY 1, 2, 3",
+        (tx.index, tx.log_time_ms),
+    )
+
+
 def count_with(tx: Tx, leases: LeaseCount, network: str, version: int, first: int, last: int) -> LeaseCount:
     """Add the released addresses of a range to its leases."""
     row = tx.one(

@@ -10,7 +10,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network import legacy, released, reservations
+from girginosvm.features.network import expected_leases, legacy, released, reservations
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.ipv6 import assign_ipv6, guest_address
@@ -147,6 +147,7 @@ def restore_lease(tx: Tx, bridge: str, *, vm: str, node: str, nic: int, mac: str
         )
     network = max(networks, key=lambda each: sum(_contains(each, text) for text in addresses))
     text = address = next((text for text in addresses if ":" not in text), "")
+    expected_leases.give_way(tx, network.id, mac, addresses)
     reservations.release_device(tx, network.id, mac)  # `ipam sync` may have reserved it for this very VM
     assign_ipv6(tx, network, vm=vm, nic=nic, mac=mac, requested=next((text for text in addresses if ":" in text), ""))
     if network.cidr:
@@ -214,8 +215,12 @@ def _record_holders(tx: Tx, table: str, vm: str, mac: str) -> None:
 
 
 def leased_addresses(db: Database, network: str) -> dict[str, str]:
-    """Return the IPv4 leases of a network, by MAC address."""
-    return db.mapping("SELECT mac, text FROM lease WHERE network = ? ORDER BY mac", (network,))
+    """Return the IPv4 leases of a network, by MAC address, without those that are reserved for missing VMs."""
+    sql = (
+        "SELECT mac, text FROM lease WHERE network = ? "
+        "AND vm NOT IN (SELECT vm FROM expected_vm WHERE state = 'missing') ORDER BY mac"
+    )
+    return db.mapping(sql, (network,))
 
 
 def recreate_lease(tx: Tx, mac: str, address: str) -> None:
@@ -315,6 +320,7 @@ def _check_requested_address(tx: Tx, network: Network, address: str) -> int:
         )
         raise Invalid("address-outside", detail, errors=(field_error("/address", detail),))
     reservations.require_not_reserved(tx, network, str(requested))
+    expected_leases.require_not_reserved(tx, network.id, str(requested))
     if not any(first <= int(requested) <= last for first, last in assignable_ranges(tx, network)):
         owner = (
             phrase("of network {network}'s gateway", network=network.name)
@@ -366,6 +372,6 @@ def _mac(tx: Tx, vm: str, nic: int) -> str:
     for attempt in range(256):
         digest = hashlib.sha256(f"{vm}/{nic}/{attempt}".encode()).digest()
         mac = "52:54:00:" + ":".join(f"{byte:02x}" for byte in digest[:3])
-        if tx.one("SELECT 1 FROM vm_nic WHERE mac = ?", (mac,)) is None:
+        if tx.one("SELECT 1 FROM vm_nic WHERE mac = ?", (mac,)) is None and not expected_leases.has_mac(tx, mac):
             return mac
     raise ResourceExhausted("macs-exhausted", phrase("no free MAC address was found in 256 attempts"))

@@ -45,7 +45,7 @@ MANIFEST: Final = Feature(
         ),
         Holding("node_load", node=Delete(level=3)),
         Holding("node_cordon", node=Delete()),
-        Holding("node_domain", node=Delete()),
+        Holding("node_domain", node=Delete(), restore=Keep()),
         Holding("node_away", node=Delete()),
         Holding("node_capability", node=Delete()),
         Holding("node_release", node=Keep()),  # goes with the member

@@ -136,6 +136,17 @@ def fail_operations_of(tx: Tx, node: str) -> None:
     )
 
 
+def fail_all(tx: Tx, code: str, problem: Message) -> None:
+    """Fail every running operation. Batches come last, since most of them end with their parts."""
+    for condition in ("noun <> 'batch'", "true"):
+        _store_problem_message(tx, problem, condition, ())
+        tx.execute(
+            "UPDATE operation SET state = 'failed', step = 'failed', problem_code = ?, problem = ?, "
+            f"finished_at_ms = ? WHERE state = 'running' AND {condition}",
+            (code, problem.text, tx.log_time_ms),
+        )
+
+
 def first_request_ms(tx: Tx, subject_id: str, kind: str) -> int | None:
     """Return the log time of the oldest running operation of this kind for an object, or None if there is none."""
     at_ms: int | None = tx.value(

@@ -19,7 +19,7 @@ MANIFEST: Final = Feature(
     actions=(commands.ReportReplicationAddress,),
     schema=schema.CHANGES,
     holdings=(
-        Holding("replication_address", node=Delete()),
+        Holding("replication_address", node=Delete(), restore=Keep()),
         Holding("replica_address", vm=Keep(), node=Keep()),  # deleted with its copy
     ),
     reconcilers=_reconcilers,

@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.expected_vm.service import require_name_not_reserved
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import legacy
 from girginosvm.features.vm.records import Disk, Nic, Vm
@@ -29,6 +30,12 @@ _DEFAULTS = {
 
 
 def check_name_free(tx: Tx, project: str, name: str) -> None:
+    """Raise Conflict ``name-taken`` when the project has a VM of that name, or expects one after a restore."""
+    check_name_unused(tx, project, name)
+    require_name_not_reserved(tx, project, name)
+
+
+def check_name_unused(tx: Tx, project: str, name: str) -> None:
     """Raise Conflict ``name-taken`` when the project has a VM of that name."""
     if tx.one("SELECT 1 FROM vm WHERE project = ? AND name = ?", (project, name)):
         raise Conflict(

@@ -1,0 +1,32 @@
+"""Tables of the last restore of the center.
+
+``cluster_restore`` has one row from the first restore on. ``first_minor``: until the confirmation, new replicated disks
+get device numbers from here on, since hosts that have not joined yet use lower ones. ``restore_note``: settings in
+which a host differed from the backup. ``waiting_copy``: copies of replicated disks whose VM has not returned yet, as a
+``ReturningCopy`` in JSON. ``waits`` is 0 once the node is to take such a copy down.
+"""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+CHANGES: Final = (
+    SchemaChange(
+        1,
+        """
+CREATE TABLE cluster_restore (
+  one INTEGER PRIMARY KEY CHECK (one = 1), id TEXT NOT NULL, created_index INTEGER NOT NULL, backup TEXT NOT NULL,
+  backup_at_ms INTEGER NOT NULL, restored_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL,
+  first_minor INTEGER NOT NULL
+) STRICT;
+CREATE TABLE restore_note (
+  kind TEXT NOT NULL, name TEXT NOT NULL, node_name TEXT NOT NULL, PRIMARY KEY (kind, name, node_name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE waiting_copy (
+  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, copy TEXT NOT NULL, waits INTEGER NOT NULL,
+  PRIMARY KEY (vm, node)
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
+)

@@ -1,0 +1,40 @@
+"""The table of expected VMs. The columns up to ``firewall`` have the VM as it was in the backup.
+
+``state``: ``missing``; ``returned`` with its host, or by an adoption; ``restored`` from a backup of the VM. ``is_new``:
+the backup did not have it. ``brought_generation``: the generation in the database of the host that has brought it,
+and ``brought_to``: the ID of that host's node. ``rival``: the name of another node that had the VM, too.
+
+``is_held``: it had no guest when it returned, so its disks may be old ones. ``resumes``: the confirmation starts it.
+``is_used``: a user has started it since, or has confirmed it as it is.
+
+The addresses of a missing VM stay in the tables of leases until the confirmation. The rows outlive that, for hosts
+that join later.
+"""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+CHANGES: Final = (
+    SchemaChange(
+        1,
+        """
+CREATE TABLE expected_vm (
+  vm TEXT PRIMARY KEY, name TEXT NOT NULL, project TEXT NOT NULL, node_name TEXT NOT NULL, generation INTEGER NOT NULL,
+  vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, was_deleted INTEGER NOT NULL DEFAULT 0,
+  tags TEXT NOT NULL DEFAULT '[]', notes TEXT NOT NULL DEFAULT '', external_id TEXT NOT NULL DEFAULT '',
+  firewall TEXT NOT NULL DEFAULT '',
+  state TEXT NOT NULL DEFAULT 'missing' CHECK (state IN ('missing', 'returned', 'restored')),
+  is_new INTEGER NOT NULL DEFAULT 0, brought_generation INTEGER NOT NULL DEFAULT 0, brought_to TEXT NOT NULL DEFAULT '',
+  rival TEXT NOT NULL DEFAULT '', is_held INTEGER NOT NULL DEFAULT 0, resumes INTEGER NOT NULL DEFAULT 0,
+  is_used INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX expected_vm_name ON expected_vm (name, project);
+CREATE TRIGGER expected_vm_switched AFTER UPDATE OF power ON vm BEGIN
+  UPDATE expected_vm SET resumes = 0, is_held = is_held AND new.power = 'off', is_used = is_used OR new.power = 'on'
+    WHERE vm = new.id;
+END;
+""",
+        level=3,
+    ),
+)

@@ -35,6 +35,7 @@ from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbou
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
     Devices,
+    DiskExports,
     FirmwareStates,
     GuestAgents,
     GuestProbes,
@@ -402,6 +403,7 @@ class Host(Protocol):
     consoles: Consoles
     devices: Devices
     snapshots: Snapshots
+    disk_exports: DiskExports
     firmware: FirmwareStates
     guest_agents: GuestAgents
     guest_probes: GuestProbes

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
+from girginosvm.core.backup.exports import Export, ExportSpec, ObservedExport
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec
 from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
@@ -75,6 +76,40 @@ class Snapshots(Protocol):
 
     async def receive(self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter) -> None:
         """Put the snapshots into disks that no VM uses yet, which are empty otherwise. The sender gets any error."""
+        ...
+
+
+class DiskExports(Protocol):
+    """Offers the disks of VMs to workers, for backups. A VM has at most one export.
+
+    While it lasts, the VM cannot migrate, and its disks cannot be copied, enlarged or given a snapshot. Starting or
+    stopping the VM is possible, and interrupts the export.
+    """
+
+    async def begin(self, spec: ExportSpec) -> Export:
+        """Export all disks as they are at this moment, whether the VM runs, is paused or is off. A guest is frozen for
+        that moment if its agent answers. This first finishes an earlier export of the VM as failed.
+
+        Raises HostError, with ``disk-export-failed`` for a disk that cannot be opened. After an error or a cancellation
+        ``observe`` may list the export."""
+        ...
+
+    async def scratch_bytes(self, vm: str) -> int:
+        """Return the space that the scratch files use. When their pool is full, the writes of the guest fail. Raises
+        HostError ``disk-export-failed`` if the export was interrupted."""
+        ...
+
+    async def finish(self, vm: str, *, succeeded: bool) -> bool:
+        """End the export, if there is one. Returns whether it was intact until now: only then is what a worker has read
+        a backup, and may be recorded.
+
+        If it was intact and has ``succeeded``, the host keeps tracking the changes since this backup, and otherwise
+        those since the previous one. If that is not the next ``previous_backup``, the next backup reads everything."""
+        ...
+
+    async def observe(self) -> tuple[ObservedExport, ...]:
+        """Return the exports that were not finished, ordered by VM, also interrupted ones and those of a process that
+        was killed. Guests that such a process has left frozen are thawed in the background."""
         ...
 
 

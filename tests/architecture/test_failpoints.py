@@ -13,6 +13,7 @@ EFFECT_METHODS = ("rename", "unlink", "write_text", "write_bytes", "link_to", "s
 # Files whose classes are wrapped by `with_failpoints` (libvirt/host.py, fake/host.py): every method has failpoints.
 DRIVER_FILES = (
     "hypervisor/libvirt/",
+    "hypervisor/backup/",
     "hypervisor/conntrack/",
     "hypervisor/drbd/",
     "hypervisor/fake/",

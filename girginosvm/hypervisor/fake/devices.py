@@ -14,6 +14,7 @@ from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.pools import FakePlaces, is_hidden
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.storage.known_pools import KnownPools
@@ -109,6 +110,8 @@ class FakeVolumes:
         await self._known.require(str(Path(path).parent))
         if is_hidden(self._state, path):
             return
+        if lvm_names(path)[0] and path in BackupJobs(self._state).served_paths():
+            raise HostError("volume-failed", f"Logical volume {path} in use")
         with self._state.edit("volumes") as volumes:
             volumes.pop(path, None)
         for section in ("replica_data", "thin_volumes", "allocated", "bases"):

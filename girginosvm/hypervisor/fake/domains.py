@@ -23,6 +23,7 @@ from girginosvm.core.host.hung_domains import NOT_RESPONDING, not_responding
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
+from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.guest_state import GuestStates
 from girginosvm.hypervisor.fake.processors import defined_processor, started_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -96,6 +97,7 @@ class FakeDomains:
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
         self.guests = GuestStates(state)
+        self.backup_jobs = BackupJobs(state)
 
     async def observe(self) -> tuple[ObservedDomain, ...]:
         """Return all domains, ordered by id."""
@@ -158,6 +160,8 @@ class FakeDomains:
         if vm in self._state.section("copies"):  # that copy has ended with the earlier QEMU
             with self._state.edit("copies") as copies:
                 copies.pop(vm, None)
+        if has_booted:
+            self.backup_jobs.end_qemu(vm)
         (self.guests.boot if has_booted else self.guests.resume)(vm)
         self._emit(vm, "started")
 
@@ -269,6 +273,7 @@ class FakeDomains:
             record.live = msgspec.structs.replace(record.live, disks=disks)
             record.power, record.reason = PowerState.PAUSED, "user"
             domains[spec.vm] = msgspec.to_builtins(record)
+        self.backup_jobs.keep_bitmaps(spec.vm, {disk.path for disk in disks})
         self._emit(spec.vm, "suspended")
 
     # For the drivers that work on a single VM:
@@ -277,6 +282,11 @@ class FakeDomains:
         """Return the persistent definition of the VM, if it has one."""
         record = _lookup(self._state.section("domains"), vm)
         return None if record is None else record.defined
+
+    def guest(self, vm: str) -> ObservedDomain | None:
+        """Return the VM as it runs, also if it is paused."""
+        record = _lookup(self._state.section("domains"), vm)
+        return None if record is None or record.live is None else record.observed()
 
     def has_guest(self, vm: str) -> bool:
         """Return whether the VM is running or paused."""
@@ -303,6 +313,7 @@ class FakeDomains:
             disks = (*(disk for disk in wanted.disks if not disk.read_only), *kept)
             record.live = msgspec.structs.replace(record.live, disks=disks, nics=wanted.nics)
             domains[spec.id] = msgspec.to_builtins(record)
+        self.backup_jobs.keep_bitmaps(spec.id, {disk.path for disk in disks})
         self.guests.set_limits(spec.id, spec.limits)
 
     def restore_paused(self, vm: str, processor: GuestProcessor | None = None) -> None:
@@ -331,6 +342,7 @@ class FakeDomains:
             record = _decode(domains[vm])
             record.stop(power, reason)
             domains[vm] = msgspec.to_builtins(record)
+        self.backup_jobs.end_qemu(vm)
         self._emit(vm, "stopped")
 
     def pause(self, vm: str, *, reason: str = "user") -> None:
@@ -349,6 +361,7 @@ class FakeDomains:
                 disks = tuple(disk for disk in record.live.disks if disk.path != path)
                 record.live = msgspec.structs.replace(record.live, disks=disks)
             domains[vm] = msgspec.to_builtins(record)
+        self.backup_jobs.keep_bitmaps(vm, {disk.path for disk in record.observed().disks})
         self._emit(vm, "removed disk")
 
     def hang(self, vm: str, *, is_hung: bool = True) -> None:
@@ -365,6 +378,7 @@ class FakeDomains:
                 return False
             record.stop(PowerState.STOPPED, reason)
             domains[vm] = msgspec.to_builtins(record)
+        self.backup_jobs.end_qemu(vm)
         self._emit(vm, "stopped")
         return True
 

@@ -19,6 +19,7 @@ from girginosvm.hypervisor.drivers import (
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
+from girginosvm.hypervisor.fake.disk_exports import FakeDiskExports
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
@@ -36,6 +37,7 @@ from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
     Devices,
+    DiskExports,
     FirmwareStates,
     GuestAgents,
     GuestProbes,
@@ -54,7 +56,8 @@ class FakeHost:
         self._migrations = FakeMigrations(self.state, domains)
         self.migrations: Migrations = with_failpoints(self._migrations, "migrations")
         self.volumes: Volumes = with_failpoints(FakeVolumes(self.state), "volumes")
-        self.replicas: Replicas = with_failpoints(FakeReplicas(self.state), "replicas")
+        replicas = FakeReplicas(self.state)
+        self.replicas: Replicas = with_failpoints(replicas, "replicas")
         self._leases = FakeLeases(self.state, LeaseFiles(path.with_name("fake-leases")))
         self.leases: Leases = with_failpoints(self._leases, "leases")
         self.images: Images = with_failpoints(ImageStore(image_sources), "images")
@@ -68,6 +71,7 @@ class FakeHost:
         self.consoles: Consoles = with_failpoints(FakeConsoles(domains), "consoles")
         self.devices: Devices = with_failpoints(FakeDevices(self.state, domains), "devices")
         self.snapshots: Snapshots = with_failpoints(FakeSnapshots(self.state, domains), "snapshots")
+        self.disk_exports: DiskExports = with_failpoints(FakeDiskExports(self.state, domains, replicas), "disk_exports")
         self.firmware: FirmwareStates = with_failpoints(FakeFirmwareStates(self.state, domains), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")

@@ -82,6 +82,7 @@ class FakeMigrations:
             if not new.path.startswith("/dev/") and (size is None or size < volumes.get(old, size)):
                 raise HostError("disk-copy-failed", f"cannot copy {old} to {new.path}: it is missing or too small")
         if used & spec.disks.keys():
+            self._domains.backup_jobs.require_no_job(spec.vm)
             with self._state.edit("copies") as copies:  # as in QEMU, a copy outlives a process that is killed
                 copies[spec.vm] = True
             try:
@@ -109,6 +110,7 @@ class FakeMigrations:
         domain = next((domain for domain in await self._domains.observe() if domain.id == spec.vm), None)
         if domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED):
             raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
+        self._domains.backup_jobs.require_no_job(spec.vm)
         if domain.reason == "ioerror":
             raise HostError("libvirt-refused", f"migrating {spec.vm}: failed due to I/O error")
         require_attached_disks(domain.name, self._domains.used_disks(spec.vm, generation=spec.generation), spec.disks)

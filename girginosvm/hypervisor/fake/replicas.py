@@ -14,6 +14,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedDisk, ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaSpec
+from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.replica_link import (
     INCONSISTENT,
     MISSING,
@@ -287,8 +288,10 @@ class FakeReplicas:
         return spec
 
     def _require_unused(self, spec: ReplicaSpec) -> None:
-        """Raise HostError while a domain has one of the disks open."""
+        """Raise HostError while a domain, or the server of an export, has one of the disks open."""
         devices = {f"drbd{disk.minor}" for disk in spec.disks}
+        if devices & {Path(path).name for path in BackupJobs(self._state).served_paths()}:
+            raise HostError("replica-in-use", f"a program has the disks of {spec.vm} open")
         for domain in self._state.section("domains").values():
             live = domain.get("live") or {}
             if devices & {Path(disk["path"]).name for disk in live.get("disks", ())}:

@@ -37,6 +37,8 @@ class FakeDevices:
         """See ``Devices``. The section ``device_sizes`` has what a guest was last told about a replicated disk."""
         await self._state.apply_faults("devices.grow_disk")
         self._domains.require_responding(vm)
+        if size_bytes > self._state.section("volumes").get(disk.path, 0):
+            self._domains.backup_jobs.require_unexported(disk.path)
         if disk.path.startswith("/dev/drbd"):
             with self._state.edit("device_sizes") as sizes:
                 sizes[disk.path] = size_bytes
@@ -83,6 +85,7 @@ class FakeSnapshots:
         self._domains.require_responding(spec.vm)
         if not self._domains.has_guest(spec.vm):  # QEMU has its disks open
             require_visible(self._state, *(disk.path for disk in spec.disks))
+        self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         if spec.memory_path:
             self._domains.require_running(spec.vm)
             domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)
@@ -108,6 +111,8 @@ class FakeSnapshots:
         snapshot = self._state.section("snapshots").get(spec.id)
         if snapshot is None:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {spec.disks[0].path}")
+        if not self._domains.has_guest(spec.vm):
+            self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         self._domains.kill(spec.vm)
         with self._state.edit("contents") as contents:
             contents.update(snapshot)
@@ -126,6 +131,8 @@ class FakeSnapshots:
         self._domains.require_responding(spec.vm)
         if not self._domains.has_guest(spec.vm):  # QEMU has its disks open
             require_visible(self._state, *(disk.path for disk in spec.disks))
+        if spec.id in self._state.section("snapshots"):
+            self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         with self._state.edit("snapshots") as snapshots:
             snapshots.pop(spec.id, None)
 

@@ -7,7 +7,7 @@ import contextlib
 import os
 import shutil
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any, Final
 
@@ -62,8 +62,11 @@ class LibvirtDomains:
         connection: LibvirtConnection,
         observer: LibvirtConnection | None = None,
         host_shutdown: HostShutdown | None = None,
+        release_disks: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
-        """``observer``: a second connection, so that VMs can be observed while other calls hang."""
+        """``observer``: a second connection, so that VMs can be observed while other calls hang. ``release_disks`` is
+        called with each VM that is to start, and ends what holds its disks for a backup."""
+        self._release_disks = release_disks
         self._connection = connection
         self._observer = observer or connection
         self._host_shutdown = host_shutdown
@@ -84,6 +87,8 @@ class LibvirtDomains:
 
     async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
         """Start the VM, or resume a paused one. Raises PreconditionFailed when another generation is defined."""
+        if self._release_disks is not None:
+            await self._release_disks(vm)
         await self._call_for_vm(
             vm,
             f"starting {vm}",

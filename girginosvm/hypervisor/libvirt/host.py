@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
+from girginosvm.hypervisor.backup.driver import LibvirtDiskExports
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
@@ -45,6 +46,7 @@ from girginosvm.hypervisor.storage.volumes import HostVolumes
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
     Devices,
+    DiskExports,
     FirmwareStates,
     GuestAgents,
     GuestProbes,
@@ -70,7 +72,11 @@ class LibvirtHost:
         self._connection, self._observer = LibvirtConnection(libvirt_uri), LibvirtConnection(libvirt_uri)
         self._clocks = GuestClocks(self._connection)
         self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
-        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir))
+        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup")
+        self.disk_exports: DiskExports = with_failpoints(self._exports, "disk_exports")
+        domains = LibvirtDomains(
+            self._connection, self._observer, HostShutdown(runtime_dir), self._exports.release_disks
+        )
         self.domains: Domains = with_failpoints(domains, "domains")
         self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection), "migrations")
         self.volumes: Volumes = with_failpoints(HostVolumes(Path(root)), "volumes")
@@ -97,6 +103,7 @@ class LibvirtHost:
 
     async def close(self) -> None:
         """Close the connections to libvirt."""
+        await self._exports.close()
         await self._connection.close()
         await self._observer.close()
         await self._clocks.close()

@@ -24,6 +24,7 @@ from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
 from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, end_warm_standby, remove_definition
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
+from girginosvm.hypervisor.libvirt.monitor import job_socket
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
@@ -215,13 +216,15 @@ def _progress(connection: Any, vm: str) -> int | None:
     if domain is None or not domain.isActive():
         return None
     statistics = domain.jobStats()
+    if statistics.get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_BACKUP:
+        return None
     left, done = int(statistics.get("data_remaining", 0)), int(statistics.get("data_processed", 0))
     return 100 * done // (done + left) if done + left else None
 
 
 def _cancel(connection: Any, vm: str) -> None:
     domain = find_domain(connection, vm)
-    if domain is None or not domain.isActive():
+    if domain is None or not domain.isActive() or job_socket(domain) is not None:  # the abort would end a backup
         return
     try:
         domain.abortJob()

@@ -16,7 +16,6 @@ from xml.etree import ElementTree as ET
 
 import libvirt
 import libvirt_qemu
-import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, DomainSpec
@@ -28,6 +27,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, s
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
+from girginosvm.hypervisor.libvirt.monitor import block_nodes, monitor
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
@@ -120,7 +120,7 @@ class LibvirtSnapshots:
 
     async def _open_paths(self, vm: str) -> frozenset[str]:
         """A disk that was added without a free slot is not open before the next start."""
-        return frozenset(await self._with_guest(vm, "listing the disks", _block_nodes) or ())
+        return frozenset(await self._with_guest(vm, "listing the disks", block_nodes) or ())
 
     async def _with_guest(self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT | None:
         """Returns None if the VM is off."""
@@ -132,27 +132,8 @@ class LibvirtSnapshots:
         return await self._connection.call_separately(f"{action} of {vm}", call, timeout_s=_TIMEOUT_S)
 
 
-def _monitor(domain: Any, command: str, **arguments: object) -> Any:
-    request = msgspec.json.encode({"execute": command, "arguments": arguments}).decode()
-    answer = msgspec.json.decode(libvirt_qemu.qemuMonitorCommand(domain, request, 0))
-    if "error" in answer:
-        raise HostError("libvirt-refused", f"QEMU refused {command}: {answer['error'].get('desc', '')}")
-    return answer["return"]
-
-
-def _block_nodes(domain: Any) -> dict[str, dict[str, Any]]:
-    """What QEMU says about each of its disks, by path."""
-    inserted = (block["inserted"] for block in _monitor(domain, "query-block") if "inserted" in block)
-    return {_path_of(node["file"]): node for node in inserted}
-
-
-def _path_of(name: str) -> str:
-    """QEMU describes a file that was opened with options as JSON."""
-    return str(msgspec.json.decode(name[5:])["file"].get("filename", "")) if name.startswith("json:") else name
-
-
 def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
-    nodes = _block_nodes(domain)
+    nodes = block_nodes(domain)
     actions = [
         {"type": "blockdev-snapshot-internal-sync", "data": {"device": nodes[disk.path]["node-name"], "name": spec.id}}
         for disk in spec.disks
@@ -163,7 +144,7 @@ def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
             record_origin(domain.connect(), domain)
             _pause(domain)
         consistency: Consistency = "memory" if spec.memory_path else "frozen" if _freeze(domain) else "crash"
-        _monitor(domain, "transaction", actions=actions)  # first: after saving the memory QEMU cannot write its disks
+        monitor(domain, "transaction", actions=actions)  # first: after saving the memory QEMU cannot write its disks
         if spec.memory_path:
             _save_memory(domain, spec.memory_path)
     finally:
@@ -283,7 +264,7 @@ def _identity(device: ET.Element) -> str:
 
 
 def _delete(domain: Any, spec: SnapshotSpec) -> None:
-    nodes = _block_nodes(domain)
+    nodes = block_nodes(domain)
     for node in (nodes[disk.path] for disk in spec.disks if disk.path in nodes):
         if any(snapshot["name"] == spec.id for snapshot in node["image"].get("snapshots", ())):
-            _monitor(domain, "blockdev-snapshot-delete-internal-sync", device=node["node-name"], name=spec.id)
+            monitor(domain, "blockdev-snapshot-delete-internal-sync", device=node["node-name"], name=spec.id)

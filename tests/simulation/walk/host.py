@@ -10,6 +10,7 @@ from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.settings import Settings
 from girginosvm.hypervisor.fake.devices import FakeBridges
+from girginosvm.hypervisor.fake.disk_exports import FakeDiskExports
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
@@ -39,6 +40,7 @@ class Host:
         self.routing, self.neighbours = FakeRouting(state), FakeNeighbours(state)
         self.devices, self.guest_agents = FakeDevices(state, self.domains), FakeGuestAgents(state, self.domains)
         self.firmware = FakeFirmwareStates(state, self.domains)
+        self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
         self.open_for_agent()

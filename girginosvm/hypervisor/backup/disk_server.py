@@ -1,0 +1,91 @@
+"""Exports a disk that no QEMU has open, with qemu-nbd(8). The server is a child of this process, and ends with it."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import fcntl
+import os
+import stat
+import struct
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from girginosvm.core.backup.exports import ExportedDisk, NbdExport, unreadable_disk
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.hypervisor.process import run
+from girginosvm.hypervisor.storage import qemu_img
+
+_START_TIMEOUT_S: Final = 60
+_POLL_S: Final = 0.02
+# QEMU's programs lock these bytes of a file: the first while they write to it, the second to forbid that to others.
+_WRITES: Final = 101
+_FORBIDS_WRITES: Final = 201
+_FLOCK: Final = struct.Struct("hhqqi4x")  # type, whence, start, length, process
+
+
+class DiskServer:
+    """One qemu-nbd, which listens on ``socket``."""
+
+    def __init__(self, name: str, disk: DiskSpec, socket: Path) -> None:
+        self._name, self._disk, self._socket = name, disk, socket
+        self._ready_file = socket.with_suffix(".pid")  # qemu-nbd writes it when it has opened the disk
+        self._task = asyncio.create_task(self._serve())
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it has neither ended nor been told to."""
+        return not self._task.done() and not self._task.cancelling()
+
+    async def wait_until_ready(self) -> ExportedDisk:
+        """Return how to read the disk. Raises HostError."""
+        for _ in range(int(_START_TIMEOUT_S / _POLL_S)):
+            await asyncio.wait([self._task], timeout=_POLL_S)
+            if self._task.done():
+                raise unreadable_disk(self._disk.path, "cancelled" if self._task.cancelled() else self._task.result())
+            if self._ready_file.exists():
+                size_bytes = (await qemu_img.describe(self._disk.path, self._disk.format))["virtual-size"]
+                source = NbdExport(socket=str(self._socket), name=self._name)
+                return ExportedDisk(name=self._name, size_bytes=size_bytes, source=source)
+        raise HostError("program-timeout", f"qemu-nbd has not opened {self._disk.path} within {_START_TIMEOUT_S} s")
+
+    async def stop(self) -> None:
+        """Kill it, and return when the disk is free."""
+        if self.is_running:
+            self._task.cancel()
+        await asyncio.wait([self._task])
+
+    async def _serve(self) -> str:
+        """Run the server, and return why it has ended."""
+        try:
+            descriptor = await asyncio.to_thread(_lock_against_writers, self._disk.path)
+        except OSError as error:
+            return str(error.strerror)
+        with descriptor:
+            # The cache of a block device does not see what was written below it, as by DRBD.
+            cache = ("--cache=none",) if stat.S_ISBLK(os.fstat(descriptor.fileno()).st_mode) else ()
+            options = ("--read-only", "--persistent", "--shared=0", f"--format={self._disk.format}", *cache)
+            names = (f"--socket={self._socket}", f"--pid-file={self._ready_file}", f"--export-name={self._name}")
+            try:
+                result = await run(
+                    "qemu-nbd", *options, *names, self._disk.path, timeout_s=qemu_img.COPY_TIMEOUT_S, ends_with_us=True
+                )
+            except HostError as error:
+                return error.detail
+        return result.err.strip()[-1000:]
+
+
+def _lock_against_writers(path: str) -> BinaryIO:
+    """Open a disk so that no QEMU can write to it until the file is closed. qemu-nbd does that only for qcow2."""
+    file = open(path, "rb", buffering=0)  # noqa: SIM115 - the caller closes it
+    try:
+        fcntl.fcntl(file, fcntl.F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, _FORBIDS_WRITES, 1, 0))
+        other = fcntl.fcntl(file, fcntl.F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, _WRITES, 1, 0))
+    except OSError:
+        file.close()
+        raise
+    if _FLOCK.unpack(other)[0] != fcntl.F_UNLCK:
+        file.close()
+        raise OSError(errno.EBUSY, "another program writes to it")
+    return file

@@ -1,0 +1,211 @@
+"""The driver ``DiskExports`` of a real host. QEMU exports the disks that it has open, and qemu-nbd the others."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import libvirt
+import msgspec
+
+from girginosvm.core.backup.exports import (
+    Export,
+    ExportSpec,
+    ObservedExport,
+    bitmap_prefix,
+    export_ended,
+)
+from girginosvm.core.errors import HostError
+from girginosvm.hypervisor import file_ownership
+from girginosvm.hypervisor.backup import guest_export
+from girginosvm.hypervisor.backup.disk_server import DiskServer
+from girginosvm.hypervisor.backup.export_files import ExportFiles
+from girginosvm.hypervisor.backup.freezing import FREEZE_TIMEOUT_S, Freezer
+from girginosvm.hypervisor.backup.nbd import load_library
+from girginosvm.hypervisor.libvirt.connection import AnswerT, LibvirtConnection
+from girginosvm.hypervisor.libvirt.managed_domains import find_running
+
+_TIMEOUT_S: Final = 4 * FREEZE_TIMEOUT_S
+_BLOCK_BYTES: Final = 512  # the unit of st_blocks
+_WITHOUT_GUEST: Final = Export(disks=(), consistency="stopped")
+
+
+class _Active(msgspec.Struct):
+    """An export that this process has begun. ``scratch_files`` has one for each disk that QEMU exports."""
+
+    servers: list[DiskServer] = []
+    scratch_files: list[Path] = []
+    is_complete: bool = False
+
+    def is_served(self) -> bool:
+        return self.is_complete and all(server.is_running for server in self.servers)
+
+
+class LibvirtDiskExports:
+    """The interface ``DiskExports``. ``directory`` is ours, and is empty after a boot."""
+
+    def __init__(self, connection: LibvirtConnection, directory: Path) -> None:
+        self._connection = connection
+        self._files = ExportFiles(directory)
+        self._freezer = Freezer(connection, directory)
+        self._active: dict[str, _Active] = {}
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._calls: dict[str, asyncio.Event] = {}  # set when libvirt has really finished the last call for a VM
+
+    async def begin(self, spec: ExportSpec) -> Export:
+        """See ``DiskExports``."""
+        load_library()  # the worker would fail without it
+        async with self._locks[spec.vm]:
+            await self._finish(spec.vm, succeeded=False)
+            await self._freezer.stop_thawing(spec.vm)
+            try:
+                return await self._begin(spec)
+            except HostError:
+                with contextlib.suppress(HostError):  # then ``observe`` lists it
+                    await self._finish(spec.vm, succeeded=False)
+                raise
+            finally:
+                self._thaw_when_idle(spec.vm)
+
+    async def scratch_bytes(self, vm: str) -> int:
+        """See ``DiskExports``. This does not ask libvirt, which may be restarting."""
+        active = self._active.get(vm)
+        if active is None or not active.is_served():
+            raise export_ended()
+        try:
+            return await asyncio.to_thread(lambda: sum(f.stat().st_blocks for f in active.scratch_files) * _BLOCK_BYTES)
+        except OSError as error:  # libvirt deletes them at the end of the job
+            raise export_ended() from error
+
+    async def finish(self, vm: str, *, succeeded: bool) -> bool:
+        """See ``DiskExports``."""
+        async with self._locks[vm]:
+            try:
+                return await self._finish(vm, succeeded=succeeded)
+            finally:
+                self._thaw_when_idle(vm)
+
+    async def observe(self) -> tuple[ObservedExport, ...]:
+        """See ``DiskExports``."""
+        for vm in self._freezer.marked_vms():
+            if not self._locks[vm].locked():
+                self._thaw_when_idle(vm)
+        return tuple(
+            ObservedExport(vm=spec.vm, backup=spec.backup, destination=spec.destination) for spec in self._files.list()
+        )
+
+    async def release_disks(self, vm: str) -> None:
+        """End the servers that would keep a stopped VM from starting. That interrupts its export."""
+        if (active := self._active.get(vm)) and not active.scratch_files:
+            await _stop_servers(active)
+
+    async def close(self) -> None:
+        """End what runs in this process. The next one finishes the exports."""
+        for active in list(self._active.values()):
+            await _stop_servers(active)
+        await self._freezer.close()
+
+    async def _begin(self, spec: ExportSpec) -> Export:
+        self._files.create(spec)
+        active = self._active[spec.vm] = _Active()
+        export = await self._call(spec.vm, "beginning a backup", partial(self._begin_in_guest, spec=spec))
+        disks = {disk.name: disk for disk in export.disks}
+        active.scratch_files = [guest_export.scratch_file(spec, name) for name in disks]
+        active.servers = [
+            DiskServer(name, disk, self._files.new_socket(spec.vm))
+            for name, disk in spec.disks.items()
+            if name not in disks
+        ]
+        for server in active.servers:
+            disk = await server.wait_until_ready()
+            disks[disk.name] = disk
+        active.is_complete = True
+        return msgspec.structs.replace(export, disks=tuple(disks[name] for name in spec.disks))
+
+    async def _finish(self, vm: str, *, succeeded: bool) -> bool:
+        spec = self._files.find(vm)
+        if spec is None:
+            return False
+        active = self._active.pop(vm, _Active())
+        is_served, in_guest = active.is_served(), len(active.scratch_files)
+        await _stop_servers(active)
+        if in_guest or not active.is_complete:
+            work = partial(self._finish_in_guest, spec=spec, disk_count=in_guest, succeeded=succeeded and is_served)
+            is_served = await self._call(vm, "ending a backup", work) and is_served
+        self._files.remove(vm)
+        return is_served
+
+    def _thaw_when_idle(self, vm: str) -> None:
+        """A call that is still running thaws the guest itself, at the right moment."""
+        if vm not in self._calls or self._calls[vm].is_set():
+            self._freezer.keep_thawing(vm)
+
+    async def _call(self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT:
+        """Call libvirt after the previous call for this VM, whose thread continues when its caller is cancelled."""
+        if earlier := self._calls.get(vm):
+            try:
+                await asyncio.wait_for(earlier.wait(), _TIMEOUT_S)
+            except TimeoutError as error:
+                detail = f"{action} of {vm}: an earlier libvirt call for this VM has not finished"
+                raise HostError("libvirt-timeout", detail) from error
+        ended = self._calls[vm] = asyncio.Event()
+        return await self._connection.call_separately(
+            f"{action} of {vm}", work, timeout_s=_TIMEOUT_S, on_finished=ended.set
+        )
+
+    # These run in threads of the connection.
+
+    def _begin_in_guest(self, connection: Any, spec: ExportSpec) -> Export:
+        domain = find_running(connection, spec.vm)
+        if domain is None:
+            return _WITHOUT_GUEST
+        disks = guest_export.add_bitmaps(domain, spec)
+        if not disks:
+            return _WITHOUT_GUEST
+        _delete_scratch_files(spec)
+        socket = self._files.new_socket(spec.vm)
+        _, group = file_ownership.detect_qemu_user(connection.getCapabilities())
+
+        def begin_job() -> None:
+            with self._files.open_to_qemu(spec.vm, group):
+                domain.backupBegin(guest_export.job_xml(disks, socket), None, 0)
+
+        frozen_ms = self._freezer.run_frozen(domain, begin_job)
+        return Export(
+            disks=tuple(guest_export.export_disk(domain, disk, socket) for disk in disks),
+            consistency="crash" if frozen_ms is None else "frozen",
+            frozen_ms=frozen_ms or 0,
+        )
+
+    def _finish_in_guest(self, connection: Any, spec: ExportSpec, disk_count: int, *, succeeded: bool) -> bool:
+        """Return whether the job was intact."""
+        self._freezer.thaw(connection, spec.vm)
+        is_intact, sockets = False, self._files.sockets(spec.vm)
+        if (domain := find_running(connection, spec.vm)) is not None:
+            own = bitmap_prefix(spec.destination, spec.backup)
+            try:
+                is_intact = guest_export.is_job_intact(domain, sockets, disk_count)
+                guest_export.abort_job(domain, sockets)
+                keeps_own = succeeded and is_intact
+                guest_export.remove_bitmaps(domain, spec.destination, lambda name: name.startswith(own) != keeps_own)
+            except libvirt.libvirtError:
+                if domain.isActive():  # otherwise all of that has ended with QEMU
+                    raise
+        _delete_scratch_files(spec)
+        return is_intact
+
+
+async def _stop_servers(active: _Active) -> None:
+    await asyncio.gather(*(server.stop() for server in active.servers))
+
+
+def _delete_scratch_files(spec: ExportSpec) -> None:
+    """libvirt leaves them if it was not running when QEMU ended, and refuses to overwrite them."""
+    for name in spec.disks:
+        with contextlib.suppress(OSError):  # it does not exist, or its pool is away and deletes it later
+            guest_export.scratch_file(spec, name).unlink()

@@ -1,0 +1,110 @@
+"""Freezes the file systems of a guest for the moment of a backup, and thaws them whatever happens.
+
+A file marks each guest that may be frozen. It is written before the request, and deleted when the guest has confirmed
+the thaw or has ended. Until then this process, or the next one, keeps asking.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import libvirt
+import libvirt_qemu
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.failpoints import failpoint
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
+from girginosvm.hypervisor.libvirt.managed_domains import find_running
+
+FREEZE_TIMEOUT_S: Final = 60
+_RETRY_S: Final = 1.0
+_SUFFIX: Final = ".frozen"
+
+
+class Freezer:
+    """Keeps its marks in ``directory``."""
+
+    def __init__(self, connection: LibvirtConnection, directory: Path) -> None:
+        self._connection, self._directory = connection, directory
+        self._thawing: dict[str, asyncio.Task[None]] = {}
+
+    def run_frozen(self, domain: Any, action: Callable[[], object]) -> int | None:
+        """Run ``action`` while the guest is frozen, and return for how many milliseconds it was. This blocks.
+
+        A guest cannot prevent the action. If it has no agent, or does not freeze, the result is None."""
+        mark, began_s, is_frozen = self._mark(domain.UUIDString()), 0.0, False
+        try:
+            if has_agent(domain):
+                with (
+                    contextlib.suppress(libvirt.libvirtError, HostError),
+                    agent_turn(domain, "freeze", timeout_s=FREEZE_TIMEOUT_S, wait_s=FREEZE_TIMEOUT_S),
+                ):
+                    _ask(domain, "guest-ping", BRIEF_TIMEOUT_S)  # one that is slow now may not hear the thaw
+                    mark.touch()
+                    began_s = time.monotonic()
+                    _ask(domain, "guest-fsfreeze-freeze", FREEZE_TIMEOUT_S)
+                    is_frozen = True
+            failpoint("disk_exports.frozen")
+            action()
+        finally:
+            _thaw(domain, mark)
+        return max(1, round((time.monotonic() - began_s) * 1000)) if is_frozen else None
+
+    def marked_vms(self) -> list[str]:
+        """Return the VMs whose guests may be frozen."""
+        return [path.stem for path in self._directory.glob(f"*{_SUFFIX}")]
+
+    def keep_thawing(self, vm: str) -> None:
+        """Ask a guest that may be frozen to thaw, in the background, until it answers."""
+        if self._mark(vm).exists() and vm not in self._thawing:
+            self._thawing[vm] = asyncio.create_task(self._thaw_until_confirmed(vm))
+            self._thawing[vm].add_done_callback(lambda _: self._thawing.pop(vm))
+
+    async def stop_thawing(self, vm: str) -> None:
+        """End those attempts, which would thaw the guest in the middle of its next freeze. The mark stays."""
+        if task := self._thawing.get(vm):
+            task.cancel()
+            await asyncio.wait([task])
+
+    async def close(self) -> None:
+        """End all attempts. The next process continues them."""
+        for vm in list(self._thawing):
+            await self.stop_thawing(vm)
+
+    def thaw(self, connection: Any, vm: str) -> None:
+        """Ask a guest once to thaw, if it may be frozen. This blocks."""
+        if (domain := find_running(connection, vm)) is None:
+            self._mark(vm).unlink(missing_ok=True)
+        else:
+            _thaw(domain, self._mark(vm))
+
+    async def _thaw_until_confirmed(self, vm: str) -> None:
+        while self._mark(vm).exists():
+            call = asyncio.create_task(self._connection.call_separately(f"thawing {vm}", partial(self.thaw, vm=vm)))
+            try:
+                await asyncio.wait([call])
+            finally:  # also at a cancellation, so that no request is still under way afterwards
+                await asyncio.gather(call, return_exceptions=True)
+            await asyncio.sleep(_RETRY_S)
+
+    def _mark(self, vm: str) -> Path:
+        return self._directory / f"{vm}{_SUFFIX}"
+
+
+def _ask(domain: Any, command: str, timeout_s: int) -> None:
+    libvirt_qemu.qemuAgentCommand(domain, f'{{"execute": "{command}"}}', timeout_s, 0)
+
+
+def _thaw(domain: Any, mark: Path) -> None:
+    """A frozen guest cannot wait for a turn to be asked."""
+    if mark.exists():
+        with contextlib.suppress(libvirt.libvirtError):  # the mark stays
+            _ask(domain, "guest-fsfreeze-thaw", BRIEF_TIMEOUT_S)
+            mark.unlink(missing_ok=True)

@@ -1,0 +1,154 @@
+"""The driver ``DiskExports`` of the fake host. A disk has its content, a text, at its start, and zeros after that."""
+
+from __future__ import annotations
+
+import shutil
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.backup.exports import (
+    BITMAP_GRANULARITY_BYTES,
+    Export,
+    ExportConsistency,
+    ExportedDisk,
+    ExportSpec,
+    FileExport,
+    ObservedExport,
+    bitmap_name,
+    bitmap_prefix,
+    export_ended,
+    unreadable_disk,
+)
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import PowerState
+from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.hypervisor.disk_switch import require_defined_disks
+from girginosvm.hypervisor.fake.backup_jobs import ExportRecord
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.pools import is_hidden
+from girginosvm.hypervisor.fake.replicas import FakeReplicas
+from girginosvm.hypervisor.fake.state import FakeHostState
+
+_FROZEN_MS: Final = 20
+
+
+class FakeDiskExports:
+    """The interface ``DiskExports``. Tests can write the content of a disk to the section ``contents``, by its path. By
+    VM, they can write the bytes in its scratch files to ``scratch``, and true to ``silent_agents``."""
+
+    def __init__(self, state: FakeHostState, domains: FakeDomains, replicas: FakeReplicas) -> None:
+        self._state, self._domains, self._replicas = state, domains, replicas
+        self._jobs = domains.backup_jobs
+
+    async def begin(self, spec: ExportSpec) -> Export:
+        """See ``DiskExports``."""
+        await self._state.apply_faults("disk_exports.begin")
+        self._finish(spec.vm, succeeded=False)
+        guest = self._domains.guest(spec.vm)
+        wanted = tuple(spec.disks.values())
+        if guest is not None:
+            require_defined_disks(guest.name, guest.disks, wanted)
+        opened = {disk.path for disk in guest.disks} if guest else set()
+        record = ExportRecord(
+            export=ObservedExport(vm=spec.vm, backup=spec.backup, destination=spec.destination),
+            in_guest=tuple(disk.path for disk in wanted if disk.path in opened),
+            in_server=tuple(disk.path for disk in wanted if disk.path not in opened),
+        )
+        if record.in_guest and spec.vm in self._state.section("copies"):
+            raise HostError("libvirt-refused", "the disk is busy: block device is in use by block job: mirror")
+        if record.in_guest and not self._state.section("pools").get(spec.scratch_directory):
+            raise HostError("libvirt-refused", f"cannot create a file in {spec.scratch_directory}")
+        found = {name: self._read(spec.vm, disk.path, is_open=disk.path in opened) for name, disk in spec.disks.items()}
+        with self._state.edit("exports") as exports:
+            exports[spec.vm] = msgspec.to_builtins(record)
+        disks = []
+        for name, (size_bytes, content) in found.items():
+            changed = self._track(spec, name, size_bytes, content) if spec.disks[name].path in opened else None
+            source = FileExport(path=self._write_file(spec.vm, name, size_bytes, content), changed=changed)
+            disks.append(ExportedDisk(name=name, size_bytes=size_bytes, source=source))
+        consistency: ExportConsistency = "stopped"
+        if guest is not None and record.in_guest:
+            answers = guest.power is PowerState.RUNNING and not self._state.section("silent_agents").get(spec.vm)
+            consistency = "frozen" if answers else "crash"
+        frozen_ms = _FROZEN_MS if consistency == "frozen" else 0
+        return Export(disks=tuple(disks), consistency=consistency, frozen_ms=frozen_ms)
+
+    async def scratch_bytes(self, vm: str) -> int:
+        """See ``DiskExports``."""
+        await self._state.apply_faults("disk_exports.scratch_bytes")
+        record = self._jobs.find(vm)
+        if record is None or not record.is_intact:
+            raise export_ended()
+        return int(self._state.section("scratch").get(vm, 0)) if record.in_guest else 0
+
+    async def finish(self, vm: str, *, succeeded: bool) -> bool:
+        """See ``DiskExports``."""
+        await self._state.apply_faults("disk_exports.finish")
+        return self._finish(vm, succeeded=succeeded)
+
+    async def observe(self) -> tuple[ObservedExport, ...]:
+        """See ``DiskExports``."""
+        await self._state.apply_faults("disk_exports.observe")
+        records = (self._jobs.find(vm) for vm in sorted(self._state.section("exports")))
+        return tuple(record.export for record in records if record)
+
+    def _finish(self, vm: str, *, succeeded: bool) -> bool:
+        record = self._jobs.find(vm)
+        if record is None:
+            return False
+        if record.in_guest:
+            self._domains.require_responding(vm)
+        own = bitmap_prefix(record.export.destination, record.export.backup)
+        with self._state.edit("bitmaps") as bitmaps:
+            for named in bitmaps.get(vm, {}).values():
+                for name in [name for name in named if name.startswith(bitmap_prefix(record.export.destination))]:
+                    if name.startswith(own) != (succeeded and record.is_intact):
+                        del named[name]
+        shutil.rmtree(self._jobs.directory(vm), ignore_errors=True)
+        with self._state.edit("exports") as exports:
+            exports.pop(vm, None)
+        return record.is_intact
+
+    def _read(self, vm: str, path: str, *, is_open: bool) -> tuple[int, str]:
+        """Return the size and the content of a disk."""
+        resource = msgspec.convert(self._state.section("replicas").get(vm), ReplicaSpec | None)
+        for disk in resource.disks if resource else ():
+            if path == f"/dev/drbd{disk.minor}":
+                try:
+                    return disk.size_bytes, _content_of_device(self._replicas.read(vm), path)
+                except OSError as error:
+                    raise unreadable_disk(path, error) from error
+        size_bytes = self._state.section("volumes").get(path)
+        if size_bytes is None or (is_hidden(self._state, path) and not is_open):
+            raise unreadable_disk(path, "No such file or directory")
+        return size_bytes, self._state.section("contents").get(path, "")
+
+    def _track(self, spec: ExportSpec, name: str, size_bytes: int, content: str) -> tuple[tuple[int, int], ...] | None:
+        """Add the bitmap of this backup, and return the ranges in that of the previous one."""
+        with self._state.edit("bitmaps") as bitmaps:
+            named = bitmaps.setdefault(spec.vm, {}).setdefault(spec.disks[name].path, {})
+            previous = spec.previous_backup and bitmap_name(spec.destination, spec.previous_backup, name, size_bytes)
+            before = named.get(previous)
+            named.setdefault(bitmap_name(spec.destination, spec.backup, name, size_bytes), content)
+        if before is None:
+            return None
+        old, new, step = before.encode(), content.encode(), BITMAP_GRANULARITY_BYTES
+        offsets = range(0, min(max(len(old), len(new)), size_bytes), step)
+        return tuple((at, min(step, size_bytes - at)) for at in offsets if old[at : at + step] != new[at : at + step])
+
+    def _write_file(self, vm: str, name: str, size_bytes: int, content: str) -> str:
+        path = self._jobs.directory(vm) / f"{name}.raw"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("wb") as file:
+            file.write(content.encode())
+            file.truncate(size_bytes)
+        return str(path)
+
+
+def _content_of_device(resource_content: str, device: str) -> str:
+    """A resource has one text for all its disks, or JSON with the text of each by its device."""
+    try:
+        return msgspec.json.decode(resource_content, type=dict[str, str]).get(device, "")
+    except msgspec.DecodeError:
+        return resource_content

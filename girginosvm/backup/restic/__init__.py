@@ -1,0 +1,1 @@
+"""Writes and reads restic repositories of format 2 (ADR 0040). Other packages use ``repository`` and ``program``."""

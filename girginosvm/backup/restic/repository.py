@@ -1,0 +1,195 @@
+"""A restic repository with the backups of one VM."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+
+from girginosvm.backup.restic import errors, locks
+from girginosvm.backup.restic.blob_writer import BlobWriter
+from girginosvm.backup.restic.disk_writer import DiskWriter, has_all, write_file
+from girginosvm.backup.restic.files import Documents, is_broken
+from girginosvm.backup.restic.index import Index, load_index
+from girginosvm.backup.restic.keys import open_repository, prepare_repository
+from girginosvm.backup.restic.reader import BlobReader, StoredDisk, Write
+from girginosvm.backup.restic.threads import OnProgress, Progress, for_each
+from girginosvm.backup.restic.trees import ChunkList, SnapshotFile, SnapshotTotals, encode_tree
+from girginosvm.core.backup.destinations import FileKind, FileMissing, Store
+from girginosvm.core.backup.disks import DiskSource
+from girginosvm.core.errors import HostError, Problem
+
+_HOSTNAME: Final = "girginosvm"  # the same on all nodes, because restic groups snapshots by it
+
+
+class Snapshot(msgspec.Struct, frozen=True):
+    id: str
+    time_ms: int
+    tags: tuple[str, ...]
+    size_bytes: int
+    sent_bytes: int
+
+
+class Summary(msgspec.Struct, frozen=True):
+    """What a backup has done. ``is_incremental`` means that only the changes of each disk were read."""
+
+    snapshot_id: str
+    read_bytes: int
+    sent_bytes: int
+    size_bytes: int
+    is_incremental: bool
+
+
+class Repository:
+    """Methods that use packs hold a shared lock, and wait up to ``lock_wait_s`` for a prune or repair to end."""
+
+    def __init__(self, documents: Documents, lock_wait_s: float) -> None:
+        self.documents = documents
+        self._lock_wait_s = lock_wait_s
+        self._index: Index | None = None
+
+    @staticmethod
+    def open(store: Store, password: str, *, create: bool = False, lock_wait_s: float = locks.WAIT_S) -> Repository:
+        """Raises ``repository-key-wrong``, or ``backup-damaged`` if there is no repository and none is created."""
+        key = (prepare_repository if create else open_repository)(store, password)
+        return Repository(Documents(store, key), lock_wait_s)
+
+    def write_snapshot(
+        self,
+        disks: Mapping[str, DiskSource],
+        files: Mapping[str, bytes],
+        parent: str | None = None,
+        tags: Iterable[str] = (),
+        on_progress: OnProgress | None = None,
+    ) -> Summary:
+        """Save a complete backup. The ``changed_ranges`` of the disks must cover all changes since ``parent``.
+
+        A parent that is gone or damaged is no error: everything is read then. Progress counts the bytes to read.
+        """
+        time = datetime.now(UTC)
+        with locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
+            index = load_index(self.documents, check_packs=True)
+            writers = self._plan_disks(index, disks, parent)
+            blobs = BlobWriter(self.documents, index, lock)
+            self._remove_broken_files(index, blobs, lock)
+            read_bytes = sum(writer.bytes_to_read for writer in writers.values())
+            progress = Progress(read_bytes, on_progress)
+            for writer in writers.values():
+                writer.write(blobs, progress)
+            content = {name: writer.chunks for name, writer in writers.items()}
+            content |= {name: write_file(blobs, data) for name, data in files.items()}
+            tree = blobs.add("tree", memoryview(encode_tree(content, time)))
+            blobs.flush()
+            size_bytes = sum(chunks.size_bytes for chunks in content.values())
+            totals = SnapshotTotals(size_bytes, blobs.sent_bytes)
+            snapshot = SnapshotFile(time, tree.hex(), ("/",), _HOSTNAME, parent, tuple(tags) or None, totals)
+            snapshot_id = self._commit(snapshot, lock)
+        is_incremental = bool(writers) and all(writer.is_incremental for writer in writers.values())
+        return Summary(snapshot_id, read_bytes, blobs.sent_bytes, size_bytes, is_incremental)
+
+    def snapshots(self) -> list[Snapshot]:
+        """Return the snapshots, the oldest first. One whose own file is damaged is left out."""
+        found = []
+
+        def load(name: str) -> None:
+            with suppress(FileMissing):
+                if file := self.documents.load("snapshots", name, SnapshotFile):
+                    totals, time_ms = file.summary or SnapshotTotals(), int(file.time.timestamp() * 1000)
+                    sizes = totals.total_bytes_processed, totals.data_added_packed
+                    found.append(Snapshot(name, time_ms, file.tags or (), *sizes))
+
+        for_each(self.documents.store.list("snapshots"), load)
+        return sorted(found, key=lambda snapshot: (snapshot.time_ms, snapshot.id))
+
+    def list_files(self, snapshot: str) -> dict[str, int]:
+        """Return name and size of each disk and file of a snapshot."""
+        with self._reading() as reader:
+            return {name: chunks.size_bytes for name, chunks in reader.read_tree(snapshot).items()}
+
+    def read_file(self, snapshot: str, name: str) -> bytes:
+        with self.open_disk(snapshot, name) as file:
+            return file.read(0, file.size_bytes)
+
+    def restore_disk(self, snapshot: str, name: str, write: Write, on_progress: OnProgress | None = None) -> None:
+        """Call ``write(offset, data)`` from several threads. Zeros are left out: the target must read as zeros."""
+        with self.open_disk(snapshot, name) as disk:
+            disk.copy(write, on_progress)
+
+    @contextmanager
+    def open_disk(self, snapshot: str, name: str) -> Iterator[StoredDisk]:
+        """Open a disk for reading at any position. The repository is not pruned meanwhile."""
+        with self._reading() as reader:
+            yield StoredDisk(reader, name, reader.read_tree(snapshot).get(name))
+
+    def forget(self, snapshots: Iterable[str]) -> None:
+        """Delete snapshots; the next prune frees their data. That needs no lock, and works at a full destination."""
+        for snapshot in snapshots:
+            self.documents.store.delete("snapshots", snapshot)
+
+    def find_incomplete(self, snapshots: Iterable[str], broken_packs: Collection[str] = ()) -> list[str]:
+        """Return the snapshots that are gone, or need a blob that no intact pack has. No chunk is read."""
+        with locks.lock_for_reading(self.documents, self._lock_wait_s):
+            reader = BlobReader(self.documents, load_index(self.documents, check_packs=True, without=broken_packs))
+
+            def is_complete(snapshot: str) -> bool:
+                tree = _intact_tree(reader, snapshot)
+                return tree is not None and all(has_all(reader.index.blobs["data"], file) for file in tree.values())
+
+            return [snapshot for snapshot in snapshots if not is_complete(snapshot)]
+
+    def remove_broken_files(self) -> None:
+        """Delete index files and snapshots that were cut off or changed. restic refuses to work beside them."""
+        with locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
+            index = load_index(self.documents, check_packs=False)
+            self._remove_broken_files(index, BlobWriter(self.documents, index, lock), lock)
+
+    @contextmanager
+    def _reading(self) -> Iterator[BlobReader]:
+        with locks.lock_for_reading(self.documents, self._lock_wait_s):
+            if self._index is None or self._index.files != self.documents.store.list("index").keys():
+                self._index = None  # frees the memory first
+                self._index = load_index(self.documents, check_packs=False)
+            yield BlobReader(self.documents, self._index)
+
+    def _plan_disks(self, index: Index, disks: Mapping[str, DiskSource], parent: str | None) -> dict[str, DiskWriter]:
+        previous = (_intact_tree(BlobReader(self.documents, index), parent) if parent else None) or {}
+        return {name: DiskWriter(source, previous.get(name), index.blobs["data"]) for name, source in disks.items()}
+
+    def _remove_broken_files(self, index: Index, blobs: BlobWriter, lock: locks.SharedLock) -> None:
+        store = self.documents.store
+        blobs.add_to_index(index.recovered)
+        blobs.flush()
+        broken: list[tuple[FileKind, str]] = [("index", name) for name in index.broken]
+
+        def examine(name: str) -> None:
+            if is_broken(store, "snapshots", name):
+                broken.append(("snapshots", name))
+
+        for_each(store.list("snapshots"), examine)
+        if broken and not lock.others():  # another writer may be uploading the file
+            for kind, name in broken:
+                if is_broken(store, kind, name):  # that writer may have completed it, and ended
+                    store.delete(kind, name)
+
+    def _commit(self, snapshot: SnapshotFile, lock: locks.SharedLock) -> str:
+        lock.confirm()
+        name = self.documents.save("snapshots", snapshot)
+        try:
+            lock.confirm()  # saving can take minutes at a destination that is away
+        except Problem:
+            with suppress(Problem):
+                self.forget([name])
+            raise
+        return name
+
+
+def _intact_tree(reader: BlobReader, snapshot: str) -> dict[str, ChunkList] | None:
+    try:
+        return reader.read_tree(snapshot)
+    except HostError as error:
+        if error.code != errors.DAMAGED:
+            raise
+        return None

@@ -4,6 +4,8 @@
 %global program /usr/libexec/girginosvm
 # These are restarted by an upgrade and stopped by a removal. girginosvm-guests.service is not: that would end all VMs.
 %global units girginosvm-guard.service girginosvm-raft.service girginosvm.service
+# The socket starts, restarts and stops with girginosvm.service.
+%global worker_units girginosvm-worker.socket girginosvm-worker@.service girginosvm_workers.slice
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
 %global selinux_module /usr/share/selinux/packages/girginosvm.cil
 
@@ -65,7 +67,7 @@ ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm
 ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-center
 
 cd %{gvm_files}
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} girginosvm-guests.service
+install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} girginosvm-guests.service
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
 install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
 install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
@@ -114,7 +116,10 @@ fi
 /usr/lib/systemd/system/girginosvm-guard.service
 /usr/lib/systemd/system/girginosvm-guests.service
 /usr/lib/systemd/system/girginosvm-raft.service
+/usr/lib/systemd/system/girginosvm-worker.socket
+/usr/lib/systemd/system/girginosvm-worker@.service
 /usr/lib/systemd/system/girginosvm.service
+/usr/lib/systemd/system/girginosvm_workers.slice
 /usr/lib/tmpfiles.d/girginosvm.conf
 /usr/lib/modprobe.d/girginosvm.conf
 /usr/lib/firewalld/*/girginosvm*.xml

@@ -93,6 +93,7 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
         "firewall-cmd --quiet --reload",
     ]
     assert run("chroot", host.root, "/bin/sh", "/usr/bin/girginosvm-center") == "1\n"
+    assert len(list(host.root.glob("usr/lib/systemd/system/girginosvm?worker*"))) == 3
     settings = host.root / "etc/girginosvm/girginosvm.toml"
     settings.write_text('node_name = "h1"\n')
     kept = [host.root / name for name in ("var/lib/girginosvm/storage/disk.qcow2", "run/girginosvm/vm/web01.vnc")]
@@ -124,7 +125,9 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
 
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     units = []
-    for source in sorted((REPO / "packaging/rpm").glob("*.service")):
+    for source in sorted(
+        file for kind in ("service", "socket", "slice") for file in REPO.glob(f"packaging/rpm/*.{kind}")
+    ):
         text = re.sub("^Documentation=.*\n", "", source.read_text(), flags=re.MULTILINE)  # the page is not installed
         units.append(tmp_path / source.name)
         units[-1].write_text(text.replace("/usr/bin/girginosvm", "/bin/true"))

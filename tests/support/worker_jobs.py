@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
 
 from girginosvm.core.backup.jobs import Job, ReportProgress, wait_until_cancelled
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Conflict, HostError
 from girginosvm.core.texts.phrases import phrase
 
 
@@ -83,3 +84,18 @@ class Work(Job[None], frozen=True):
             wait_until_cancelled()
         finally:
             Path(self.cleaned).touch()
+
+
+class RunScript(Job[str], frozen=True):
+    """Runs a shell script that must succeed, and returns its output."""
+
+    function = "run"
+    script: str
+
+    def run(self, progress: ReportProgress) -> str:
+        with tempfile.TemporaryFile("w+") as output:  # a pipe would stay open in programs that the script leaves
+            result = subprocess.run(["sh", "-ec", self.script], stdout=output, stderr=output, check=False)
+            output.seek(0)
+            if result.returncode:
+                raise HostError("worker-failed", output.read())
+            return output.read()

@@ -13,6 +13,7 @@ from typing import IO, Any, Final, NamedTuple
 from girginosvm.cli.client import Client
 from girginosvm.cli.display.output import KIND_TITLES, escape_control_characters
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, StillRunning, error_from_response
+from girginosvm.core.parsing.units import format_size
 
 _FIRST_POLL_S: Final = 0.1
 _MAX_POLL_S: Final = 2.0
@@ -31,7 +32,10 @@ _MEMBERSHIP_POLL_S: Final = 0.5
 
 
 class ProgressPrinter:
-    """Prints progress: on a terminal in one line that is overwritten, elsewhere a line for each change."""
+    """Prints progress: on a terminal in one line that is overwritten, elsewhere a line for each change.
+
+    There, a transfer gets a line for each tenth.
+    """
 
     def __init__(self, out: IO[str], terminal: bool) -> None:
         self._out = out
@@ -45,8 +49,13 @@ class ProgressPrinter:
         kind = str(operation.get("kind") or "")
         parts = (KIND_TITLES.get(kind, kind), operation.get("subject_name"), step)
         line = escape_control_characters(" ".join(str(part) for part in parts if part))
+        speed = _speed(operation.get("transfer") or {})
         if self._terminal:
-            self._write(f"\r\x1b[K{line}" if percent is None else f"\r\x1b[K{line} {_bar(int(percent))}")
+            self._write(f"\r\x1b[K{line}" if percent is None else f"\r\x1b[K{_with_bar(line, int(percent), speed)}")
+        elif speed and percent is not None:
+            if (mark := f"{line} {percent // 10}") != self._last_line:
+                self._write(f"{line} {percent} %{speed}\n")
+            line = mark
         elif line != self._last_line:
             self._write(line + "\n")
         self._last_line = line
@@ -63,6 +72,29 @@ class ProgressPrinter:
     def _write(self, text: str) -> None:
         self._out.write(text)
         self._out.flush()
+
+
+def _speed(transfer: dict[str, Any]) -> str:
+    """Return rate and time left as the end of a line, as far as they are known."""
+    rate, remaining_s = transfer.get("rate_bytes_s"), transfer.get("remaining_s")
+    if rate is None:
+        return ""
+    if remaining_s is None:
+        return f", {format_size(rate)}/s"
+    hours, minutes = divmod(round(remaining_s / 60), 60)
+    left = f"{hours} h {minutes} min" if hours else f"{minutes} min" if remaining_s >= 60 else f"{remaining_s} s"
+    return f", {format_size(rate)}/s, {left} left"
+
+
+def _with_bar(line: str, percent: int, speed: str) -> str:
+    """Add the progress to the line. One that is wider than the terminal could not be overwritten, so it is cut."""
+    if not speed:
+        return f"{line} {_bar(percent)}"
+    import shutil  # rarely needed
+
+    width = shutil.get_terminal_size().columns - 1
+    full, figures = f"{line} {_bar(percent)}{speed}", f" {percent} %{speed}"
+    return full if len(full) <= width else line[: max(0, width - len(figures))] + figures
 
 
 def _bar(percent: int) -> str:

@@ -1,4 +1,4 @@
-"""The progress of running operations in percent. It is not replicated: other nodes are asked for that of their work."""
+"""The progress of running operations. It is not replicated: other nodes are asked for that of their work."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from girginosvm.core.access import Actor
+from girginosvm.core.backup.transfer_rate import Transfer
 from girginosvm.core.errors import Problem
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.features.context import NodeContext
@@ -23,8 +24,9 @@ _RETRY_MS: Final = 10_000
 
 
 class _Item(msgspec.Struct, frozen=True):
-    subject_id: str
+    id: str
     progress: int | None = None
+    transfer: Transfer | None = None
 
 
 class _Answer(msgspec.Struct, frozen=True):
@@ -32,9 +34,9 @@ class _Answer(msgspec.Struct, frozen=True):
 
 
 class _Known(msgspec.Struct, frozen=True):
-    """What a node has answered: percent by the id of the VM or image. It is not asked again before ``until_ms``."""
+    """What a node has answered: its operations by their id. It is not asked again before ``until_ms``."""
 
-    percent: dict[str, int]
+    items: dict[str, _Item]
     until_ms: int
 
 
@@ -60,10 +62,11 @@ class OperationProgress:
         await asyncio.gather(*(self._ask(name, ids[name], actor) for name in sorted(names & ids.keys())))
 
     async def _ask(self, name: str, node: str, actor: Actor) -> None:
-        before = self._known[name].percent if name in self._known else {}
+        before = self._known[name].items if name in self._known else {}
         now = self._context.clock.monotonic_ms()
         self._known[name] = _Known(before, now + _MAX_AGE_MS)  # other requests do not ask meanwhile
-        query = urlencode({"filter": f"state=running,node={name}", "limit": 1000, "fields": "subject_id,progress"})
+        # No fields are selected, because an older release would refuse one that it does not know.
+        query = urlencode({"filter": f"state=running,node={name}", "limit": 1000})
         request = ForwardedRequest(actor=actor, path=f"{ListOperations.action.path}?{query}")
         try:
             async with asyncio.timeout(_TIMEOUT_S), self._context.peers.forward(node, request) as chunks:
@@ -71,8 +74,7 @@ class OperationProgress:
         except (Problem, TimeoutError, msgspec.MsgspecError):
             self._known[name] = _Known({}, now + _RETRY_MS)
             return
-        percent = {item.subject_id: item.progress for item in answer.items if item.progress is not None}
-        self._known[name] = _Known(percent, now + _MAX_AGE_MS)
+        self._known[name] = _Known({item.id: item for item in answer.items}, now + _MAX_AGE_MS)
 
     def add_to(self, value: Any) -> Any:
         """Return an operation or a list of them with the progress that is known now; any other value as it is."""
@@ -80,9 +82,16 @@ class OperationProgress:
             return msgspec.structs.replace(value, items=[self.add_to(operation) for operation in value.items])
         if not isinstance(value, Operation) or value.state != "running":
             return value
-        known = self._known.get(value.node)
-        percent = self._context.progress if value.node == self._context.node_name else known.percent if known else {}
-        return msgspec.structs.replace(value, progress=percent.get(value.subject_id))
+        item = self._find(value)
+        return msgspec.structs.replace(value, progress=item.progress, transfer=item.transfer) if item else value
+
+    def _find(self, operation: Operation) -> _Item | None:
+        if transfer := self._context.workers.transfer_of(operation.id):
+            return _Item(operation.id, transfer.percent, transfer)
+        if operation.node == self._context.node_name:
+            return _Item(operation.id, self._context.progress.get(operation.subject_id))
+        known = self._known.get(operation.node)
+        return known.items.get(operation.id) if known else None
 
 
 def _running(value: Any) -> list[Operation]:

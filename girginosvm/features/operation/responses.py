@@ -2,6 +2,7 @@
 
 import msgspec
 
+from girginosvm.core.backup.transfer_rate import Transfer
 from girginosvm.core.texts.messages import Message
 
 
@@ -16,7 +17,8 @@ class ErrorInfo(msgspec.Struct, frozen=True, omit_defaults=True):
 class Operation(msgspec.Struct, frozen=True, kw_only=True):
     """A change that takes time. It continues after the request was answered. ``step``: what is being done or waited
     for. ``step_said``: code and values of that text, for translation; null if it has no code. ``progress``: percent.
-    ``why``: the reason that the user gave."""
+    ``transfer``: bytes, rate and time left while a backup or restore moves data. ``why``: the reason that the user
+    gave."""
 
     id: str
     kind: str
@@ -33,6 +35,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     created_at: str
     finished_at: str | None
     why: str = ""
+    transfer: Transfer | None = None
 
 
 class Operations(msgspec.Struct, frozen=True):

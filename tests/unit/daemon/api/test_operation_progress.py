@@ -8,8 +8,10 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any
 
+import msgspec
 import pytest
 
+from girginosvm.core.backup.transfer_rate import Transfer
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.api.operation_progress import OperationProgress
 from girginosvm.features.operation.responses import Operation, Operations
@@ -22,10 +24,11 @@ class Peer:
     def __init__(self) -> None:
         self.requests: list[str] = []
         self.now_ms = 0
-        self.answer: Callable[[], Any] = lambda: b'{"items":[{"subject_id":"v2","progress":42}],"next":""}'
+        self.answer: Callable[[], Any] = lambda: b'{"items":[{"id":"op-v2","progress":42}],"next":""}'
         self.context: Any = SimpleNamespace(
             node_name="n1",
             progress={"v1": 7},
+            workers=SimpleNamespace(transfer_of={}.get),
             peers=SimpleNamespace(forward=self._forward),
             read=self._read,
             clock=SimpleNamespace(monotonic_ms=lambda: self.now_ms),
@@ -80,6 +83,17 @@ async def test_other_node_is_asked_once_a_second() -> None:
     peer.now_ms = 1000
     await shown(progress)
     assert len(peer.requests) == 2
+
+
+async def test_transfer_of_a_worker_is_shown_on_its_node_and_on_the_others() -> None:
+    transfer = Transfer(250, 1000, 50, 15)
+    own, other = Peer(), Peer()
+    own.context.node_name, own.context.workers.transfer_of = "n2", {"op-v2": transfer}.get
+    answer = OperationProgress(own.context).add_to(Operations([operation("v2", "n2")], "", 1))
+    other.answer = lambda: msgspec.json.encode(answer)
+    progress = OperationProgress(other.context)
+    assert await shown(progress) == [7, 25, None]
+    assert [item.transfer for item in progress.add_to(OPERATIONS).items] == [None, transfer, None]
 
 
 def refuse() -> Any:

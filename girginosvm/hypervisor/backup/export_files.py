@@ -7,6 +7,7 @@ its own there, under a name that no other QEMU can list or guess.
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import secrets
 import shutil
@@ -26,8 +27,8 @@ class ExportFiles:
         self._directory = directory
 
     def sockets(self, vm: str) -> Path:
-        """Return the directory of a VM's sockets."""
-        return self._directory / vm
+        """Return the directory of a VM's sockets. Its name is short, since their paths are limited (unix(7))."""
+        return self._directory / hashlib.sha256(vm.encode()).hexdigest()[:16]
 
     def new_socket(self, vm: str) -> Path:
         """Return a path for a socket."""

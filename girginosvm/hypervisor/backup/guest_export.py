@@ -25,8 +25,10 @@ from girginosvm.core.backup.exports import (
     NbdExport,
     bitmap_name,
     bitmap_prefix,
+    unreadable_disk,
 )
 from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.monitor import block_nodes, has_backup_job, job_socket, monitor, path_of
@@ -56,6 +58,8 @@ def scratch_file(spec: ExportSpec, name: str) -> Path:
 
 def add_bitmaps(domain: Any, spec: ExportSpec) -> list[OpenDisk]:
     """Add the bitmaps of this backup, and return the disks of the request that QEMU has open."""
+    if job_socket(domain) is not None:
+        raise unreadable_disk(domain.name(), phrase("another program is making a backup of it"))
     used = parse_domain(domain.XMLDesc(0)).disks
     require_defined_disks(domain.name(), used, tuple(spec.disks.values()))
     targets, nodes, disks = {disk.path: disk.target for disk in used}, block_nodes(domain), []

@@ -1,0 +1,175 @@
+"""The hosts on which the tests of ``DiskExports`` run: a fake one, and QEMU with guests that never boot."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import uuid
+from abc import ABC, abstractmethod
+from pathlib import Path
+from typing import Any
+
+import libvirt_qemu
+import msgspec
+
+from girginosvm.core.backup.exports import Export, ExportedDisk, ExportSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
+from girginosvm.hypervisor.backup.reader import open_disk
+from girginosvm.hypervisor.drivers import Host
+from girginosvm.hypervisor.fake.host import FakeHost
+from girginosvm.hypervisor.libvirt.host import LibvirtHost
+from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver
+from tests.support.lab.lab_host import LabHost
+
+DISK_BYTES = 8 * MIB
+Ranges = list[tuple[int, int]]
+
+
+def checksum(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
+
+
+def read_backup(disk: ExportedDisk, previous: bytes | None = None) -> bytes:
+    """Read a disk as a backup does: only its data, and only the changes if they are known."""
+    with open_disk(disk) as source:
+        changed = source.changed_ranges()
+        assert (changed is not None) == disk.is_incremental
+        is_full = changed is None or previous is None
+        image = bytearray(source.size_bytes) if is_full else bytearray(previous or b"")
+        for offset, length in source.data_ranges() if is_full else changed or ():
+            image[offset : offset + length] = source.read(offset, length)
+    return bytes(image)
+
+
+def changes_of(disk: ExportedDisk) -> Ranges | None:
+    with open_disk(disk) as source:
+        changed = source.changed_ranges()
+        return None if changed is None else list(changed)
+
+
+class ExportHost(ABC):
+    """``written`` has what each disk must contain, by its path."""
+
+    drivers: Host
+
+    def __init__(self, driver: Driver) -> None:
+        self.driver = driver
+        self.pool = driver.folder / f"pool-{uuid.uuid4().hex[:8]}"
+        self.written: dict[str, bytearray] = {}
+        self.backups: dict[tuple[str | None, str], bytes] = {}
+
+    async def create_disk(self, target: str, disk_format: str = "qcow2", **options: Any) -> DiskSpec:
+        path = str(self.pool / f"{uuid.uuid4()}-0.{disk_format}")
+        await self.drivers.volumes.ensure_pool(str(self.pool))
+        await self.drivers.volumes.ensure(VolumeSpec(path=path, format=disk_format, size_bytes=DISK_BYTES, **options))
+        self.written[path] = bytearray(DISK_BYTES)
+        return DiskSpec(path, disk_format, target, serial=target)
+
+    async def create_vm(self, *formats: str, runs: bool = True) -> DomainSpec:
+        disks = [await self.create_disk(f"vd{'abcd'[n]}", each) for n, each in enumerate(formats or ("qcow2",))]
+        return await self.define(*disks, runs=runs)
+
+    async def define(self, *disks: DiskSpec, runs: bool = True, **options: Any) -> DomainSpec:
+        vm = self.driver.spec(disks=disks, nics=(), **options)
+        await self.drivers.domains.define(vm)
+        if runs:
+            await self.drivers.domains.start(vm.id, generation=1)
+        return vm
+
+    def request(self, vm: DomainSpec, backup: str, previous: str | None = None, **changes: Any) -> ExportSpec:
+        spec = ExportSpec(
+            vm=vm.id,
+            backup=backup,
+            destination="near",
+            previous_backup=previous,
+            disks={f"disk{number}": disk for number, disk in enumerate(vm.disks)},
+            scratch_directory=str(self.pool),
+        )
+        return msgspec.structs.replace(spec, **changes)
+
+    async def begin(self, vm: DomainSpec, backup: str, previous: str | None = None, **changes: Any) -> Export:
+        return await self.drivers.disk_exports.begin(self.request(vm, backup, previous, **changes))
+
+    async def back_up(
+        self, vm: DomainSpec, backup: str, previous: str | None = None, **changes: Any
+    ) -> list[Ranges | None]:
+        """Make a backup of all disks, compare it with what was written, and return the changes of each."""
+        export = await self.begin(vm, backup, previous, **changes)
+        for disk, spec in zip(export.disks, vm.disks, strict=True):
+            image = read_backup(disk, self.backups.get((previous, disk.name)))
+            assert checksum(image) == checksum(bytes(self.written[spec.path]))
+            self.backups[backup, disk.name] = image
+        changed = [changes_of(disk) for disk in export.disks]
+        assert await self.drivers.disk_exports.finish(vm.id, succeeded=True)
+        return changed
+
+    async def write(self, vm: DomainSpec, number: int, letter: str, offset: int = 0, length: int = 4096) -> None:
+        """Fill a range with a letter, as the guest of a running VM does."""
+        self.written[vm.disks[number].path][offset : offset + length] = letter.encode() * length
+        await self._write(vm, number, f"write -P {ord(letter)} {offset} {length}")
+
+    @abstractmethod
+    async def _write(self, vm: DomainSpec, number: int, command: str) -> None: ...
+
+    @abstractmethod
+    async def pause(self, vm: DomainSpec) -> None: ...
+
+    @abstractmethod
+    async def restart_agent(self) -> None:
+        """Replace the drivers by those of a new process."""
+
+    async def close(self) -> None:
+        await self.drivers.close()
+        await self.driver.close()
+
+
+class FakeExportHost(ExportHost):
+    def __init__(self, folder: Path) -> None:
+        self._fake = FakeDriver(folder)
+        super().__init__(self._fake)
+        self.drivers = FakeHost(self._fake.state.path)
+
+    async def _write(self, vm: DomainSpec, number: int, command: str) -> None:
+        with self._fake.state.edit("contents") as contents:
+            contents[vm.disks[number].path] = self.written[vm.disks[number].path].rstrip(b"\0").decode()
+
+    async def pause(self, vm: DomainSpec) -> None:
+        self._fake.fake.pause(vm.id)
+
+    async def restart_agent(self) -> None:
+        self.drivers = FakeHost(self._fake.state.path)
+
+
+class QemuExportHost(ExportHost):
+    def __init__(self, host: LabHost) -> None:
+        self._qemu = QemuDriver(host)
+        super().__init__(self._qemu)
+        self.lab_host, self.runtime = host, host.root / "run" / self.pool.name
+        self.drivers = LibvirtHost(host.uri, self.runtime, root=str(host.root))
+
+    async def call(self, vm: DomainSpec, work: Any) -> Any:
+        """Call a function with the libvirt domain, as another program does."""
+        return await self._qemu.connection.call_separately("testing", lambda c: work(c.lookupByUUIDString(vm.id)))
+
+    async def qemu_io(self, vm: DomainSpec, number: int, command: str) -> None:
+        """Run a command of qemu-io on the path that the guest's requests take."""
+        line = f'qemu-io -d /machine/peripheral/virtio-disk{number}/virtio-backend "{command}"'
+        assert not await self.call(vm, lambda domain: libvirt_qemu.qemuMonitorCommand(domain, line, 1))
+
+    async def bitmaps(self, vm: DomainSpec) -> list[str]:
+        query = '{"execute": "query-named-block-nodes"}'
+        nodes = json.loads(await self.call(vm, lambda domain: libvirt_qemu.qemuMonitorCommand(domain, query, 0)))
+        return [bitmap.get("name", "") for node in nodes["return"] for bitmap in node.get("dirty-bitmaps", ())]
+
+    def leftovers(self) -> list[Path]:
+        return [*(self.runtime / "backup").glob("*"), *self.pool.glob(".*.part")]
+
+    async def _write(self, vm: DomainSpec, number: int, command: str) -> None:
+        await self.qemu_io(vm, number, command)
+
+    async def pause(self, vm: DomainSpec) -> None:
+        await self.call(vm, lambda domain: domain.suspend())
+
+    async def restart_agent(self) -> None:
+        await self.drivers.close()
+        self.drivers = LibvirtHost(self.lab_host.uri, self.runtime, root=str(self.lab_host.root))

@@ -141,16 +141,22 @@ async def test_disk_that_was_enlarged_moved_or_renamed_is_read_completely(node: 
 
 
 @pytest.mark.parametrize("runs", [True, False], ids=["running", "stopped"])
-async def test_exported_disk_is_neither_enlarged_nor_given_a_snapshot(node: ExportHost, runs: bool) -> None:
+async def test_exported_disk_keeps_its_size_its_snapshots_and_its_vm(node: ExportHost, runs: bool) -> None:
     vm = await node.create_vm(runs=runs)
     snapshot = SnapshotSpec(vm=vm.id, id="first", disks=vm.disks)
+    await node.drivers.snapshots.create(snapshot)
     await node.begin(vm, "one")
+    if runs:
+        with pytest.raises(HostError, match="block job"):
+            await node.drivers.devices.update(replace(vm, disks=()))
     with pytest.raises(HostError):
-        await node.drivers.snapshots.create(snapshot)
+        await node.drivers.snapshots.create(replace(snapshot, id="second"))
+    with pytest.raises(HostError):
+        await node.drivers.snapshots.delete(snapshot)
     with pytest.raises(HostError):
         await node.drivers.devices.grow_disk(vm.id, vm.disks[0], 2 * DISK_BYTES)
     assert await node.drivers.disk_exports.finish(vm.id, succeeded=True)
-    await node.drivers.snapshots.create(snapshot)
+    await node.drivers.snapshots.delete(snapshot)
     await node.drivers.devices.grow_disk(vm.id, vm.disks[0], 2 * DISK_BYTES)
     assert (await node.begin(vm, "two")).disks[0].size_bytes == 2 * DISK_BYTES
 

@@ -59,18 +59,18 @@ class DiskServer:
     async def _serve(self) -> str:
         """Run the server, and return why it has ended."""
         try:
-            descriptor = await asyncio.to_thread(_lock_against_writers, self._disk.path)
+            locked = await asyncio.to_thread(_lock_against_writers, self._disk.path)
         except OSError as error:
             return str(error.strerror)
-        with descriptor:
+        with locked:
             # The cache of a block device does not see what was written below it, as by DRBD.
-            cache = ("--cache=none",) if stat.S_ISBLK(os.fstat(descriptor.fileno()).st_mode) else ()
+            cache = ("--cache=none",) if stat.S_ISBLK(os.fstat(locked.fileno()).st_mode) else ()
             options = ("--read-only", "--persistent", "--shared=0", f"--format={self._disk.format}", *cache)
             names = (f"--socket={self._socket}", f"--pid-file={self._ready_file}", f"--export-name={self._name}")
+            no_network = ("unshare", "--net", "--") if os.geteuid() == 0 else ()  # a backing file can be a URL
+            command = (*no_network, "qemu-nbd", *options, *names, self._disk.path)
             try:
-                result = await run(
-                    "qemu-nbd", *options, *names, self._disk.path, timeout_s=qemu_img.COPY_TIMEOUT_S, ends_with_us=True
-                )
+                result = await run(*command, timeout_s=qemu_img.COPY_TIMEOUT_S, ends_with_us=True)
             except HostError as error:
                 return error.detail
         return result.err.strip()[-1000:]

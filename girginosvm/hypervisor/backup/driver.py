@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -13,13 +13,7 @@ from typing import Any, Final
 import libvirt
 import msgspec
 
-from girginosvm.core.backup.exports import (
-    Export,
-    ExportSpec,
-    ObservedExport,
-    bitmap_prefix,
-    export_ended,
-)
+from girginosvm.core.backup.exports import Export, ExportSpec, ObservedExport, bitmap_prefix, export_ended
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.backup import guest_export
@@ -54,6 +48,7 @@ class LibvirtDiskExports:
         self._files = ExportFiles(directory)
         self._freezer = Freezer(connection, directory)
         self._active: dict[str, _Active] = {}
+        self._starting: list[str] = []
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._calls: dict[str, asyncio.Event] = {}  # set when libvirt has really finished the last call for a VM
 
@@ -99,10 +94,16 @@ class LibvirtDiskExports:
             ObservedExport(vm=spec.vm, backup=spec.backup, destination=spec.destination) for spec in self._files.list()
         )
 
-    async def release_disks(self, vm: str) -> None:
-        """End the servers that would keep a stopped VM from starting. That interrupts its export."""
-        if (active := self._active.get(vm)) and not active.scratch_files:
-            await _stop_servers(active)
+    @contextlib.asynccontextmanager
+    async def starting(self, vm: str) -> AsyncIterator[None]:
+        """Keep qemu-nbd away from the disks of a VM while it starts. That interrupts the export of a stopped VM."""
+        self._starting.append(vm)
+        try:
+            if active := self._active.get(vm):
+                await _stop_servers(active)
+            yield
+        finally:
+            self._starting.remove(vm)
 
     async def close(self) -> None:
         """End what runs in this process. The next one finishes the exports."""
@@ -116,6 +117,8 @@ class LibvirtDiskExports:
         export = await self._call(spec.vm, "beginning a backup", partial(self._begin_in_guest, spec=spec))
         disks = {disk.name: disk for disk in export.disks}
         active.scratch_files = [guest_export.scratch_file(spec, name) for name in disks]
+        if spec.vm in self._starting and not disks:
+            raise export_ended()
         active.servers = [
             DiskServer(name, disk, self._files.new_socket(spec.vm))
             for name, disk in spec.disks.items()

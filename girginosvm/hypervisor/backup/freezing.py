@@ -1,7 +1,7 @@
 """Freezes the file systems of a guest for the moment of a backup, and thaws them whatever happens.
 
-A file marks each guest that may be frozen. It is written before the request, and deleted when the guest has confirmed
-the thaw or has ended. Until then this process, or the next one, keeps asking.
+A file marks each guest that may be frozen. It is written before the request, and deleted when the guest has answered
+the request to thaw, or has ended. Until then this process, or the next one, keeps asking.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import libvirt
 import libvirt_qemu
@@ -25,6 +25,9 @@ from girginosvm.hypervisor.libvirt.managed_domains import find_running
 
 FREEZE_TIMEOUT_S: Final = 60
 _RETRY_S: Final = 1.0
+_MAX_RETRY_S: Final = 10.0
+# libvirt's codes for a refusal and for silence differ between its versions; this text does not.
+_REFUSAL: Final = "unable to execute QEMU agent command"
 _SUFFIX: Final = ".frozen"
 
 
@@ -54,8 +57,8 @@ class Freezer:
             failpoint("disk_exports.frozen")
             action()
         finally:
-            _thaw(domain, mark)
-        return max(1, round((time.monotonic() - began_s) * 1000)) if is_frozen else None
+            has_thawed_early = _thaw(domain, mark) == "refused"  # Windows does that after 10 s, and reports it here
+        return max(1, round((time.monotonic() - began_s) * 1000)) if is_frozen and not has_thawed_early else None
 
     def marked_vms(self) -> list[str]:
         """Return the VMs whose guests may be frozen."""
@@ -86,13 +89,15 @@ class Freezer:
             _thaw(domain, self._mark(vm))
 
     async def _thaw_until_confirmed(self, vm: str) -> None:
+        pause_s = _RETRY_S
         while self._mark(vm).exists():
             call = asyncio.create_task(self._connection.call_separately(f"thawing {vm}", partial(self.thaw, vm=vm)))
             try:
                 await asyncio.wait([call])
             finally:  # also at a cancellation, so that no request is still under way afterwards
                 await asyncio.gather(call, return_exceptions=True)
-            await asyncio.sleep(_RETRY_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _MAX_RETRY_S)
 
     def _mark(self, vm: str) -> Path:
         return self._directory / f"{vm}{_SUFFIX}"
@@ -102,9 +107,15 @@ def _ask(domain: Any, command: str, timeout_s: int) -> None:
     libvirt_qemu.qemuAgentCommand(domain, f'{{"execute": "{command}"}}', timeout_s, 0)
 
 
-def _thaw(domain: Any, mark: Path) -> None:
-    """A frozen guest cannot wait for a turn to be asked."""
+def _thaw(domain: Any, mark: Path) -> Literal["thawed", "refused", "unanswered"]:
+    """A frozen guest cannot wait for a turn to be asked. Asking again would not change a refusal."""
+    answer: Literal["thawed", "refused"] = "thawed"
     if mark.exists():
-        with contextlib.suppress(libvirt.libvirtError):  # the mark stays
+        try:
             _ask(domain, "guest-fsfreeze-thaw", BRIEF_TIMEOUT_S)
-            mark.unlink(missing_ok=True)
+        except libvirt.libvirtError as error:
+            if _REFUSAL not in str(error):
+                return "unanswered"
+            answer = "refused"
+        mark.unlink(missing_ok=True)
+    return answer

@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from girginosvm.core.backup.disks import ByteRange, DiskSource
 from girginosvm.core.backup.exports import ExportedDisk, FileExport, NbdExport, unreadable_disk
 from girginosvm.hypervisor.backup.nbd import NbdConnection
 
@@ -15,15 +16,13 @@ _ALLOCATION: Final = "base:allocation"
 _READS_AS_ZEROS: Final = 2  # the other flag, for a hole, says nothing about the content
 _DIRTY: Final = 1
 
-Range = tuple[int, int]  # offset and length
-
 
 @contextlib.contextmanager
-def open_disk(disk: ExportedDisk) -> Iterator[_NbdDisk | _FileDisk]:
+def open_disk(disk: ExportedDisk) -> Iterator[DiskSource]:
     """Open a disk. This and all its methods raise HostError ``disk-export-failed``, also once the export has ended."""
     with contextlib.ExitStack() as stack:
         with _reading(disk):
-            source: _NbdDisk | _FileDisk
+            source: DiskSource
             if isinstance(disk.source, NbdExport):
                 source = _NbdDisk(disk, disk.source, stack.enter_context(NbdConnection()))
             else:
@@ -39,9 +38,9 @@ def _reading(disk: ExportedDisk) -> Iterator[None]:
         raise unreadable_disk(disk.name, error.strerror) from error
 
 
-def _join(ranges: Iterable[Range]) -> list[Range]:
+def _join(ranges: Iterable[ByteRange]) -> list[ByteRange]:
     """Return ranges in order, with those that touch or overlap as one."""
-    joined: list[Range] = []
+    joined: list[ByteRange] = []
     for offset, length in sorted(ranges):
         if joined and offset <= sum(joined[-1]):
             start, present = joined[-1]
@@ -62,7 +61,7 @@ class _NbdDisk:
         if self.size_bytes != disk.size_bytes:
             raise OSError(errno.EINVAL, f"it has {self.size_bytes} bytes instead of {disk.size_bytes}")
 
-    def data_ranges(self) -> list[Range]:
+    def data_ranges(self) -> list[ByteRange]:
         """Ask twice. For a part that is not in the scratch file QEMU looks at the disk, and between these two steps the
         guest can discard it. Its data is then in the scratch file, where the second question finds it."""
         with _reading(self._disk):
@@ -70,11 +69,11 @@ class _NbdDisk:
                 return [(0, self.size_bytes)]
             return _join((*self._allocated(), *self._allocated()))
 
-    def _allocated(self) -> list[Range]:
+    def _allocated(self) -> list[ByteRange]:
         extents = self._connection.extents(_ALLOCATION, 0, self.size_bytes)
         return _join((offset, length) for offset, length, flags in extents if not flags & _READS_AS_ZEROS)
 
-    def changed_ranges(self) -> list[Range] | None:
+    def changed_ranges(self) -> list[ByteRange] | None:
         with _reading(self._disk):
             if not self._bitmap or not self._connection.has_context(self._bitmap):
                 return None
@@ -93,7 +92,7 @@ class _FileDisk:
         self._disk, self._export, self._descriptor = disk, export, descriptor
         self.size_bytes = disk.size_bytes
 
-    def data_ranges(self) -> list[Range]:
+    def data_ranges(self) -> list[ByteRange]:
         ranges, offset = [], 0
         with self._exported():
             try:
@@ -106,9 +105,9 @@ class _FileDisk:
                     raise
         return ranges
 
-    def changed_ranges(self) -> list[Range] | None:
+    def changed_ranges(self) -> list[ByteRange] | None:
         with self._exported():
-            return None if self._export.changed is None else list(self._export.changed)
+            return None if self._export.changed is None else _join(self._export.changed)
 
     def read(self, offset: int, length: int) -> bytes:
         with self._exported():

@@ -61,7 +61,7 @@ class BackupJobs:
         self.keep_bitmaps(vm, ())
 
     def require_no_job(self, vm: str) -> None:
-        """Fail as libvirt does for a migration during a backup job."""
+        """Fail as libvirt does for a migration or a snapshot during a backup job."""
         if (record := self.find(vm)) and record.is_intact and record.in_guest:
             raise HostError("libvirt-refused", "cannot acquire state change lock: it is held by a backup job")
 

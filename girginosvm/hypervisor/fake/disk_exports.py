@@ -130,7 +130,7 @@ class FakeDiskExports:
             named = bitmaps.setdefault(spec.vm, {}).setdefault(spec.disks[name].path, {})
             previous = spec.previous_backup and bitmap_name(spec.destination, spec.previous_backup, name, size_bytes)
             before = named.get(previous)
-            named.setdefault(bitmap_name(spec.destination, spec.backup, name, size_bytes), content)
+            named[bitmap_name(spec.destination, spec.backup, name, size_bytes)] = content
         if before is None:
             return None
         old, new, step = before.encode(), content.encode(), BITMAP_GRANULARITY_BYTES

@@ -138,6 +138,8 @@ class FakeDomains:
 
     def start_now(self, vm: str, generation: int, reboots: int, *, was_warm: bool = False) -> None:
         """Start the VM without injected faults. libvirt shows one that was a warm standby as resumed."""
+        if (export := self.backup_jobs.find(vm)) and export.in_server:
+            self.backup_jobs.interrupt(vm)
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
             _require_managed(record, generation, exactly=True)

@@ -31,6 +31,8 @@ class FakeDevices:
     async def update(self, spec: DomainSpec) -> None:
         """See ``Devices``."""
         await self._state.apply_faults("devices.update")
+        if record := self._domains.backup_jobs.find(spec.id):
+            self._domains.backup_jobs.require_unexported(*set(record.in_guest) - {disk.path for disk in spec.disks})
         self._domains.update_devices(spec)
 
     async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
@@ -131,6 +133,7 @@ class FakeSnapshots:
         self._domains.require_responding(spec.vm)
         if not self._domains.has_guest(spec.vm):  # QEMU has its disks open
             require_visible(self._state, *(disk.path for disk in spec.disks))
+        self._domains.backup_jobs.require_no_job(spec.vm)
         if spec.id in self._state.section("snapshots"):
             self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         with self._state.edit("snapshots") as snapshots:

@@ -7,7 +7,7 @@ import contextlib
 import os
 import shutil
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from pathlib import Path
 from typing import Any, Final
 
@@ -62,11 +62,11 @@ class LibvirtDomains:
         connection: LibvirtConnection,
         observer: LibvirtConnection | None = None,
         host_shutdown: HostShutdown | None = None,
-        release_disks: Callable[[str], Awaitable[None]] | None = None,
+        starting: Callable[[str], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext,
     ) -> None:
-        """``observer``: a second connection, so that VMs can be observed while other calls hang. ``release_disks`` is
-        called with each VM that is to start, and ends what holds its disks for a backup."""
-        self._release_disks = release_disks
+        """``observer``: a second connection, so that VMs can be observed while other calls hang. ``starting``
+        surrounds the start of each VM, and ends what holds its disks for a backup."""
+        self._starting = starting
         self._connection = connection
         self._observer = observer or connection
         self._host_shutdown = host_shutdown
@@ -87,14 +87,13 @@ class LibvirtDomains:
 
     async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
         """Start the VM, or resume a paused one. Raises PreconditionFailed when another generation is defined."""
-        if self._release_disks is not None:
-            await self._release_disks(vm)
-        await self._call_for_vm(
-            vm,
-            f"starting {vm}",
-            lambda connection: _start(connection, vm, generation, reboots),
-            timeout_s=_START_TIMEOUT_S,
-        )
+        async with self._starting(vm):
+            await self._call_for_vm(
+                vm,
+                f"starting {vm}",
+                lambda connection: _start(connection, vm, generation, reboots),
+                timeout_s=_START_TIMEOUT_S,
+            )
 
     async def shutdown(self, vm: str, *, generation: int) -> str:
         """Return what was used, ``agent`` or ``acpi``, or an empty string when the VM is off."""

@@ -74,9 +74,7 @@ class LibvirtHost:
         self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
         self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup")
         self.disk_exports: DiskExports = with_failpoints(self._exports, "disk_exports")
-        domains = LibvirtDomains(
-            self._connection, self._observer, HostShutdown(runtime_dir), self._exports.release_disks
-        )
+        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir), self._exports.starting)
         self.domains: Domains = with_failpoints(domains, "domains")
         self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection), "migrations")
         self.volumes: Volumes = with_failpoints(HostVolumes(Path(root)), "volumes")

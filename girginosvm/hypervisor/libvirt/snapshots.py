@@ -27,7 +27,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, s
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
-from girginosvm.hypervisor.libvirt.monitor import block_nodes, monitor
+from girginosvm.hypervisor.libvirt.monitor import block_nodes, job_socket, monitor
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
@@ -264,6 +264,8 @@ def _identity(device: ET.Element) -> str:
 
 
 def _delete(domain: Any, spec: SnapshotSpec) -> None:
+    if job_socket(domain) is not None:  # QEMU would show no snapshots
+        raise HostError("libvirt-refused", f"the snapshots of {domain.name()} cannot be changed during a backup")
     nodes = block_nodes(domain)
     for node in (nodes[disk.path] for disk in spec.disks if disk.path in nodes):
         if any(snapshot["name"] == spec.id for snapshot in node["image"].get("snapshots", ())):

@@ -55,6 +55,7 @@ FEATURES: Final = (
     "vm_backup",
     "expected_vm",
     "cluster_restore",
+    "vm_restore",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -8,11 +8,13 @@ method is surrounded by failpoints (``failpoints.py``).
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
 from girginosvm.core.host.host_types import (
     DiskCopySpec,
+    DiskSpec,
     DomainEvent,
     DomainSpec,
     HostFacts,
@@ -211,6 +213,12 @@ class Volumes(Protocol):
     async def ensure(self, spec: VolumeSpec) -> None:
         """Create the volume, unless it exists. It is unfinished until all its data is on the disk. Never shrinks or
         overwrites a volume."""
+        ...
+
+    def fill(self, disk: DiskSpec) -> AbstractAsyncContextManager[DiskSpec]:
+        """Return a block in which a worker writes into a new, empty volume. It yields what the worker has to open.
+
+        The volume has the data when the block has ended without an error."""
         ...
 
     async def remove(self, path: str) -> None:

@@ -40,7 +40,8 @@ def confirm(invocations: Sequence[Invocation], client: Client, console: Console)
     ``--yes`` or ``--confirm`` is required.
     """
     first, refused = invocations[0], {}
-    if not (first.options._yes or first.values.get("confirm")):
+    only_creates = first.command["name"] == "vm backup restore" and not first.values.get("replace")
+    if not (only_creates or first.options._yes or first.values.get("confirm")):
         if can_ask(console):
             refused = _ask(invocations, client, console)
         elif first.command.get("preview_path"):
@@ -137,6 +138,9 @@ def _select_object(invocation: Invocation, preview: Any) -> Any:
 def _fetch_preview(invocation: Invocation, client: Client) -> Any:
     """Return what the command would affect, or None if the server cannot show it."""
     command = invocation.command
+    if command["name"] == "vm backup restore":  # its preview takes all its options
+        networks = ",".join(invocation.values.get("networks") or ())
+        return client.get(invocation.path, invocation.parameters | {"networks": networks}).value
     if command.get("preview_path"):
         flags = {name: value for name, value in invocation.parameters.items() if value is True and name != "confirm"}
         shows_vm = command["preview_path"] == "/v1/vms/{vm}"  # it is the same with all flags

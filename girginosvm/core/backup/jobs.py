@@ -74,6 +74,8 @@ class Workers:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._slots = asyncio.Semaphore(MAX_LONG_JOBS)
+        # Restores have places of their own: a user waits for them, and backups may keep theirs for hours.
+        self.restore_slots = asyncio.Semaphore(MAX_LONG_JOBS)
         self._meters: dict[str, TransferMeter] = {}
 
     async def run(self, job: Job[R], *, operation: str | None = None) -> R:

@@ -37,6 +37,8 @@ MESSAGES: Final = {
     "step.creating-disk": "creating the disk",
     "step.disk-on-both-nodes": "preparing the disk on both nodes",
     "step.saving-memory": "saving the memory",
+    "step.restoring": "writing the disks of the backup",
+    "step.restore-queued": "waiting until another restore on this node has ended",
     "step.cancelling": "cancelling",
     "step.backup-queued": "waiting for a free worker, and until the VM is not being changed",
     "step.backup-copying": "copying the disks to {destination}",

@@ -261,7 +261,11 @@ def place(
     """Choose the node for a VM. ``pools`` has the requested pool on each node, and ``group_members`` the VMs of the
     same anti-affinity group. When no node can take the VM the error has all reasons."""
     # The node that sent the request is reachable.
-    result = choose_node(request, _candidates(tx, tx.node, pools, group_members))
+    return require_placed(choose_node(request, _candidates(tx, tx.node, pools, group_members)))
+
+
+def require_placed(result: PlacementResult) -> PlacementResult:
+    """Return a result that has a node. Otherwise raise the error with all reasons."""
     if not result.candidates:
         raise Unavailable(
             "no-node", phrase("no node is ready for VMs yet; try again in a few seconds"), retry_after_s=2

@@ -11,6 +11,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot.records import StoredSnapshot
+from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -76,6 +77,16 @@ def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
     )
     insert_snapshot(tx, vm.id, vm.node, leftover)
     tx.event("vm.snapshot-left", "vm", vm.id, event_text("vm.snapshot-left", name=vm.name, snapshot=leftover.name))
+
+
+def leave_in_disks(tx: Tx, vm: Vm) -> None:
+    """Forget the snapshots of a VM that gets other disks. Its node deletes the files with their saved memory."""
+    for row in snapshots_of(tx, vm.id):
+        tx.execute("DELETE FROM snapshot WHERE id = ?", (row.id,))
+        if row.memory_path:
+            columns = {"pool": row.pool, "image": "", "vm_name": vm.name}
+            storage.retain_disk(tx, vm.node, row.memory_path, size_bytes=vm.memory_bytes, **columns)
+            storage.purge_disk(tx, vm.node, row.memory_path)
 
 
 @since(level=3)

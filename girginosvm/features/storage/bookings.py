@@ -17,14 +17,15 @@ from girginosvm.features.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
-# The disks of VMs, retained disks, the copies of replicated disks, and the new disks of migrations. Of the last ones
-# only the name is given, without directory and suffix.
+# The disks of VMs, retained disks, the copies of replicated disks, and the new disks of restores and migrations. Of
+# the last ones only the name is given, without directory and suffix.
 _VOLUMES = """
 SELECT path, size_bytes, vm FROM vm JOIN vm_disk ON vm_disk.vm = vm.id WHERE node = ?1 AND pool <> ''
 UNION ALL SELECT path, size_bytes, '' FROM disk_kept WHERE node = ?1 AND pool <> ''
 UNION ALL SELECT backing, size_bytes, '' FROM replica JOIN replica_disk USING (vm)
   WHERE node = ?1 AND (booked OR vm IN (SELECT id FROM vm WHERE node = ?1) AND NOT removing)
 UNION ALL SELECT backing, size_bytes, '' FROM disk_change WHERE node = ?1
+UNION ALL SELECT path, size_bytes, '' FROM restore_disk WHERE node = ?1
 UNION ALL SELECT vm.id || '-' || n || '-' || (generation + 1), size_bytes, '' FROM vm_migration m
   JOIN vm ON vm.id = m.vm JOIN vm_disk ON vm_disk.vm = m.vm WHERE target = ?1
 ORDER BY path"""

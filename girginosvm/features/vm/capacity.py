@@ -31,19 +31,19 @@ def book_guest(tx: Tx, vm: Vm, guest: VmSize) -> None:
         tx.insert("vm_surplus", vm=vm.id, node=vm.node, vcpu=vcpu, memory_bytes=memory_bytes)
 
 
-def require_space(tx: Tx, node: str, pool: str, size_bytes: int) -> int:
+def require_space(db: Reader | Tx, node: str, pool: str, size_bytes: int) -> int:
     """Check that a pool has ``size_bytes`` available on a node, and return how much is available beyond that.
 
     Raises ResourceExhausted ``pool-full`` otherwise.
     """
-    capacity = storage.pool_capacity(tx, pool)
+    capacity = storage.pool_capacity(db, pool)
     space = capacity.nodes.get(node)
     if space is None or space.problem or space.available_bytes < size_bytes:
         free = format_size(max(0, space.available_bytes if space else 0))
         why = (space.problem if space else "") or phrase(
             "{size_bytes} are needed, {free} are free", size_bytes=format_size(size_bytes), free=free
         )
-        name = nodes.node_name(tx, node)
+        name = nodes.node_name(db, node)
         raise ResourceExhausted(
             "pool-full",
             phrase("storage pool {pool} on {name} can't take the disks: {why}", pool=capacity.name, name=name, why=why),

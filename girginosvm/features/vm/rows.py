@@ -124,6 +124,12 @@ def retain_disk(tx: Tx, vm: Vm, disk: Disk) -> None:
     )
 
 
+def discard_disk(tx: Tx, vm: Vm, disk: Disk) -> None:
+    """Let the node of a VM delete a volume that is none of the VM's disks."""
+    retain_disk(tx, vm, disk)
+    storage.purge_disk(tx, vm.node, disk.path)
+
+
 def insert_nic(tx: Tx, nic: Nic) -> None:
     """Insert a network interface. Its address must be leased already."""
     tx.insert("vm_nic", **msgspec.structs.asdict(nic))

@@ -18,7 +18,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows
 from girginosvm.features.vm.records import Disk, StoredTask, Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
@@ -39,6 +38,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     pauses_guest: ClassVar[bool] = False
     has_handler: ClassVar[bool] = True  # false if the task of another VM ends this one
     is_cancellable: ClassVar[bool] = False  # by a user or a power-off; the deletion of its VM ends every task
+    ends_with_power_off: ClassVar[bool] = True  # false if only a user can cancel it
 
     def __init_subclass__(cls) -> None:
         if "kind" in vars(cls):  # otherwise it is a base class
@@ -55,6 +55,10 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     def complete(self, tx: Tx, vm: Vm, result: TaskResult) -> bool:
         """Record the result of the handler. Returns whether the VM has to be defined or started again."""
         return False
+
+    def next_power(self, tx: Tx, vm: Vm) -> str:
+        """Return the desired power of a VM that ``complete`` has changed."""
+        return kept_power(tx, vm)
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
         """Undo what was recorded when the task began."""
@@ -152,9 +156,10 @@ def complete_task(tx: Tx, vm: str, result: TaskResult) -> None:
     row, stored = get_vm(tx, vm), _take_task(tx, vm)
     if stored is None:
         return
-    if decode_task(stored).complete(tx, row, result):
+    task = decode_task(stored)
+    if task.complete(tx, row, result):
         generation = row.generation + 1
-        tx.execute("UPDATE vm SET power = ?, generation = ? WHERE id = ?", (kept_power(tx, row), generation, vm))
+        tx.execute("UPDATE vm SET power = ?, generation = ? WHERE id = ?", (task.next_power(tx, row), generation, vm))
         operations.change_subject(tx, stored.operation, vm, generation)
     else:
         operations.finish(tx, _subject(vm, stored.created_index), tx.index)
@@ -191,9 +196,22 @@ def discard_volume(tx: Tx, vm: Vm, disk: Disk) -> None:
 
     The VM gets a new generation, which is part of the paths of new volumes, so that the next task cannot lose its own.
     """
-    rows.retain_disk(tx, vm, disk)
-    storage.purge_disk(tx, vm.node, disk.path)
+    rows.discard_disk(tx, vm, disk)
     rows.next_generation(tx, vm.id, power=kept_power(tx, vm))
+
+
+def get_running_task(tx: Tx, vm: str, node: str, index: int) -> Task:
+    """Return the task that a node reports on. Raises an error if it has ended, or if another node sends the report."""
+    nodes.require_own_node(tx, node)
+    stored = _find_task(tx, vm)
+    if stored is None or stored.created_index != index or get_vm(tx, vm).node != node:
+        raise task_ended(vm)
+    return decode_task(stored)
+
+
+def update_task(tx: Tx, vm: str, task: Task) -> None:
+    """Store other fields for the task of a VM, such as how far it has come."""
+    tx.execute("UPDATE vm_task SET task = ? WHERE vm = ?", (msgspec.json.encode(task).decode(), vm))
 
 
 def task_ended(vm: str) -> PreconditionFailed:
@@ -242,14 +260,11 @@ class ReportTask(Command, frozen=True, kw_only=True):
     has_leftovers: Annotated[bool, field("The node could not remove what the work has left.", since=2)] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        nodes.require_own_node(tx, self.node)
-        stored = _find_task(tx, self.vm)
-        if stored is None or stored.created_index != self.task or get_vm(tx, self.vm).node != self.node:
-            raise task_ended(self.vm)
+        task = get_running_task(tx, self.vm, self.node, self.task)
         if self.step is not None:
             _set_step(tx, self.vm, self.step)
         if self.has_leftovers:
-            decode_task(stored).list_leftovers(tx, get_vm(tx, self.vm))
+            task.list_leftovers(tx, get_vm(tx, self.vm))
         if self.problem_code:
             cancel_task(tx, self.vm, self.problem_code, self.problem, self.problem_message)
         elif self.result is not None:

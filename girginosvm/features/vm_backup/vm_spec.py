@@ -16,6 +16,7 @@ from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of, nics_of
 from girginosvm.features.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
 
 
 def load_spec(reader: Reader, vm: Vm) -> VmSpec:
@@ -34,7 +35,7 @@ def load_spec(reader: Reader, vm: Vm) -> VmSpec:
             SavedDisk(number=disk.n, size_bytes=disk.size_bytes, pool=get_pool(reader, disk.pool).name)
             for disk in disks_of(reader, vm.id)
         ),
-        nics=_nics(reader, vm.id),
+        nics=saved_nics(reader, vm.id),
         options=msgspec.structs.replace(get_options(reader, vm.id), iso="", boots_iso=False),
         cpu_model=processor.cpu_model,
         machine_type=processor.machine_type,
@@ -54,7 +55,8 @@ def load_spec(reader: Reader, vm: Vm) -> VmSpec:
     )
 
 
-def _nics(reader: Reader, vm: str) -> tuple[SavedNic, ...]:
+def saved_nics(reader: Database, vm: str) -> tuple[SavedNic, ...]:
+    """Return the present interfaces of a VM as a backup has them."""
     numbers = {nic.mac: nic.n for nic in nics_of(reader, vm)}
     return tuple(
         SavedNic(

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+from collections.abc import AsyncIterator
 from ipaddress import IPv4Interface
 from pathlib import Path
 
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.core.host.pool_paths import lvm_names
@@ -104,6 +107,26 @@ class FakeVolumes:
                 bases[spec.path] = spec.base
         with self._state.edit("volumes") as volumes:
             volumes.setdefault(spec.path, size_bytes)
+
+    @contextlib.asynccontextmanager
+    async def fill(self, disk: DiskSpec) -> AsyncIterator[DiskSpec]:
+        """The worker gets a sparse file. The text at its start becomes the volume's entry in ``contents``."""
+        await self._known.require(str(Path(disk.path).parent))
+        size_bytes = self._state.section("volumes").get(disk.path)
+        if size_bytes is None:
+            raise HostError("volume-failed", f"{disk.path}: No such file or directory")
+        path = self._state.path.with_name(f"{Path(disk.path).name}.filling")
+        try:
+            with path.open("w+b") as file:
+                file.truncate(size_bytes)
+                yield DiskSpec(str(path), "raw", disk.target)
+                text = os.pread(file.fileno(), os.lseek(file.fileno(), 0, os.SEEK_HOLE), 0)
+        finally:
+            path.unlink(missing_ok=True)
+        await self._state.apply_faults("volumes.fill")
+        await self._known.require(str(Path(disk.path).parent))
+        with self._state.edit("contents") as contents:
+            contents[disk.path] = text.rstrip(b"\0").decode()
 
     async def remove(self, path: str) -> None:
         await self._state.apply_faults("volumes.remove")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
+from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.hypervisor.storage.backing_chain import read_chain
@@ -59,6 +61,13 @@ class HostVolumes:
         await self._known.require(os.path.dirname(spec.path))
         await self._driver(spec.path).ensure(spec)
         await self._known.require(os.path.dirname(spec.path))
+
+    @contextlib.asynccontextmanager
+    async def fill(self, disk: DiskSpec) -> AsyncIterator[DiskSpec]:
+        """See ``Volumes``."""
+        await self._known.require(os.path.dirname(disk.path))
+        yield disk
+        await self._known.require(os.path.dirname(disk.path))
 
     async def remove(self, path: str) -> None:
         """See ``Volumes``."""

@@ -30,7 +30,7 @@ def cancellation(desired: DesiredVm, observed: ObservedVm, deleted: Collection[s
         return Conflict("cancelled", phrase("cancelled by {user}", user=desired.task.cancelled_by))
     if task.waiting_vm in deleted:
         return Conflict("cancelled", phrase("cancelled because the clone is being deleted"))
-    if _is_stop_requested(desired) and forced_stop(desired, observed):
+    if task.ends_with_power_off and _is_stop_requested(desired) and forced_stop(desired, observed):
         return Conflict("cancelled", phrase("cancelled because VM {name} was powered off", name=desired.name))
     return None
 

@@ -1,0 +1,28 @@
+"""The job that writes the disks of a backup into new volumes."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.backup.destinations import RepositorySpec
+from girginosvm.core.backup.jobs import Job
+
+
+class TargetDisk(msgspec.Struct, frozen=True, kw_only=True):
+    """A volume that reads as zeros, and the name of the disk in the backup that it gets."""
+
+    name: str
+    path: str
+    format: str
+    size_bytes: int
+
+
+class RestoreDisks(Job[dict[str, bytes]], frozen=True, kw_only=True):
+    """Writes and flushes ``disks``. The result has the content of those ``files`` that the backup has."""
+
+    function = "restore.restore_disks"
+
+    repository: RepositorySpec
+    snapshot: str
+    disks: tuple[TargetDisk, ...]
+    files: tuple[str, ...]

@@ -1,0 +1,54 @@
+"""Restores of backups: as a new VM, or in place."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import LEFT_OUT, Block, Copy, Delete, Holding, Keep
+from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm.holdings import WAIT_HINT
+from girginosvm.features.vm_restore import commands, queries, replication, schema
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.vm_restore.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.vm_restore.reconciler import RestoreReplicationReconciler  # only the agent needs it
+
+    return (RestoreReplicationReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="vm_restore",
+    actions=(
+        queries.PreviewRestore,
+        commands.RestoreBackup,
+        commands.ReportRestoredDisks,
+        replication.ReplicateRestoredVm,
+    ),
+    schema=schema.CHANGES,
+    holdings=(
+        # These rows go with the VM's task, which ends before the VM moves.
+        Holding(
+            "restore_disk",
+            vm=Delete(),
+            node=Keep(),
+            pool=Block(phrase("these VMs are being restored into it"), hint=WAIT_HINT),
+            clone=LEFT_OUT,
+            join=Copy(),
+            move=Keep(),
+        ),
+        Holding("restore_replication", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
+    ),
+    handlers=_handlers,
+    reconcilers=_reconcilers,
+    event_messages={
+        "vm.restore-asked": "a restore of VM {name} from backup {backup} was requested",
+        "vm.restored": "VM {name} was created from backup {backup}",
+        "vm.restored.in-place": "VM {name} was restored from backup {backup}; its old disks are retained",
+        "vm.restore-unreplicated": "the restored disks of VM {name} are not replicated: {why}",
+    },
+)

@@ -1,0 +1,139 @@
+"""The command that restores a backup, and the reports of the node that does it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm import rows, tasks
+from girginosvm.features.vm_backup.service import BackupRef
+from girginosvm.features.vm_restore.new_vm import NewVmTask
+from girginosvm.features.vm_restore.request import RestoreRequest, RestoreStarted
+from girginosvm.features.vm_restore.service import start_restore
+from girginosvm.features.vm_restore.task import RestoreTask
+from girginosvm.state.tx import Tx
+
+_MAX_NETWORKS: Final = 64
+NewName = Annotated[
+    str,
+    field(
+        "Name of the new VM; empty: the name in the backup.",
+        pattern=r"^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)?$",
+        pattern_help="lowercase letters, digits and hyphens, no hyphen at either end, at most 63 characters",
+        max_length=63,
+    ),
+]
+InPlace = Annotated[bool, field("Replace the disks of the VM that was backed up. Its old disks are retained.")]
+TargetNode = Annotated[
+    str, field("Node for the new VM; empty: the cluster chooses one.", resource="node", max_length=63)
+]
+TargetPool = Annotated[
+    str, field("Storage pool for all disks; empty: each keeps its own.", resource="pool", max_length=63)
+]
+NetworkPair = Annotated[str, field("", max_length=127)]
+Start = Annotated[bool, field("Start the VM when it is restored.")]
+
+
+def to_request(
+    backup: str, *, name: str, in_place: bool, node: str, pool: str, networks: tuple[str, ...], start: bool
+) -> RestoreRequest:
+    """Return the request for these options. Raises Invalid if they contradict each other."""
+    for option, value in (("name", name), ("node", node), ("networks", networks)):
+        if in_place and value:
+            detail = phrase("--replace keeps the name, the node and the networks of the VM")
+            raise Invalid("body-invalid", detail, errors=(field_error(f"/{option}", detail),))
+    replacements: dict[str, str] = {}
+    for pair in networks:
+        old, _, new = (part.strip().lower() for part in pair.partition("="))
+        if not (old and new) or replacements.setdefault(old, new) != new:
+            detail = phrase("expected OLD=NEW, once for each network, and not {value}", value=repr(pair))
+            raise Invalid("body-invalid", detail, errors=(field_error("/networks", detail),))
+    return RestoreRequest(
+        backup=backup, name=name, replace=in_place, node=node, pool=pool, networks=replacements, start=start
+    )
+
+
+@action(
+    "POST /v1/vm-backups/{backup}/restore",
+    permission="vm.restore",
+    summary="Restore a backup as a new VM, or in place",
+    audit="restore backup {backup}",
+    response=RestoreStarted,
+    status=202,
+    levels=(3,),
+    destructive=True,
+    preview_path="/v1/vm-backups/{backup}/restore",
+    examples=(
+        "girginosvm vm backup restore 5d0c9a1e --name web01-check",
+        "girginosvm vm backup restore 5d0c9a1e --replace",
+        "girginosvm vm backup restore 5d0c9a1e --pool fast --network public=lan --start",
+    ),
+)
+class RestoreBackup(Command, frozen=True, kw_only=True):
+    """While the VM of the backup exists, this creates a copy with new addresses, switched off. A VM that was deleted
+    gets its ID back, and its addresses if they are free. With `--replace` the VM runs until the new disks are complete,
+    is then powered off, and starts from them. If a restore fails or is cancelled, everything is as before."""
+
+    backup: BackupRef
+    name: NewName = ""
+    replace: InPlace = False
+    node: TargetNode = ""
+    pool: TargetPool = ""
+    networks: Annotated[
+        tuple[NetworkPair, ...],
+        field(
+            "OLD=NEW: put the interfaces of network OLD into network NEW.",
+            flag="network",
+            separated=True,
+            max_length=_MAX_NETWORKS,
+        ),
+    ] = ()
+    start: Start = False
+
+    def validate(self) -> None:
+        self._request()
+
+    def apply(self, tx: Tx) -> RestoreStarted:
+        return start_restore(tx, self._request())
+
+    def _request(self) -> RestoreRequest:
+        return to_request(
+            self.backup,
+            name=self.name,
+            in_place=self.replace,
+            node=self.node,
+            pool=self.pool,
+            networks=self.networks,
+            start=self.start,
+        )
+
+
+@action(
+    "POST /v1/vms/{vm}/restore/report",
+    permission="vm.report",
+    summary="Report that the disks of a restore are complete",
+    audit="report the restored disks of VM {vm}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class ReportRestoredDisks(Command, frozen=True, kw_only=True):
+    """They are not written again after a crash. The user-data is a secret, so only the backup itself has it."""
+
+    vm: Annotated[str, field("ID of the VM.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    task: Annotated[int, field("Log index of the request.", ge=0)]
+    user_data: Annotated[str, field("cloud-init user-data of a new VM.", secret="seal")] = ""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        task = tasks.get_running_task(tx, self.vm, self.node, self.task)
+        if not isinstance(task, RestoreTask):
+            raise tasks.task_ended(self.vm)
+        tasks.update_task(tx, self.vm, replace(task, has_disks=True))
+        if isinstance(task, NewVmTask):
+            rows.update_vm(tx, self.vm, user_data=self.user_data)
+        return {"vm": self.vm}

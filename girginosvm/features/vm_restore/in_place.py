@@ -1,0 +1,171 @@
+"""Restores the disks of a VM that exists. It runs from its old disks until the new ones are complete."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import replace
+
+from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.node import service as nodes
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot import service as snapshots
+from girginosvm.features.storage.records import Pool
+from girginosvm.features.storage.space import bytes_on_file_system
+from girginosvm.features.uefi.service import forget_variables
+from girginosvm.features.vm import rows, tasks
+from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.records import Disk, Vm, disks_of, find_vm
+from girginosvm.features.vm.requirements import missing_firmware, require_uefi
+from girginosvm.features.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.vm_backup.records import StoredBackup
+from girginosvm.features.vm_backup.vm_spec import saved_nics
+from girginosvm.features.vm_restore.request import (
+    RestoreRequest,
+    bytes_by_pool,
+    choose_pools,
+    has_same_interfaces,
+    new_disks,
+    with_network_reset,
+)
+from girginosvm.features.vm_restore.task import RestoreTask
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+
+class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
+    """Writes new disks and powers the VM off. They then replace the old ones, which are retained.
+
+    The other fields are the settings that belong to the data on the disks, as the backup has them.
+    """
+
+    kind = "vm.restore-in-place"
+    operation_kind = "vm.restore"
+
+    firmware: str
+    image_name: str
+    options: VmOptions
+    nics: tuple[SavedNic, ...]
+
+    def new_disks(self, db: Database, vm: str) -> list[Disk]:
+        sql = "SELECT *, '' AS image, '' AS image_format, 1 AS full_copy FROM restore_disk WHERE vm = ? ORDER BY n"
+        return db.load(Disk, sql, (vm,))
+
+    def with_firmware(self, options: VmOptions) -> VmOptions:
+        """Return the options with Secure Boot and the TPM as the restored system needs them."""
+        return replace(options, secure_boot=self.options.secure_boot, tpm=self.options.tpm)
+
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        disks = self._take_new_disks(tx, vm)
+        _retain_old_disks(tx, vm)
+        for disk in disks:
+            rows.insert_disk(tx, disk)
+        image = vm.image if vm.image_name == self.image_name else ""
+        rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
+        store_options(tx, vm.id, self._new_options(tx, vm))
+        forget_variables(tx, vm.id)
+        tx.event("vm.restored", "vm", vm.id, event_text("vm.restored.in-place", name=vm.name, backup=self.backup))
+        return True
+
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        """Let the node delete the new disks. After a failover it has had no chance to do that."""
+        for disk in self._take_new_disks(tx, vm):
+            rows.discard_disk(tx, vm, disk)
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        """Keep the VM off if it may have the UEFI variables and the TPM of the backup with its old disks."""
+        if self.has_disks and (
+            self.options.tpm or "uefi" in (self.firmware, vm.firmware) or get_options(tx, vm.id).tpm
+        ):
+            rows.next_generation(tx, vm.id, power="off")
+
+    def _take_new_disks(self, tx: Tx, vm: Vm) -> list[Disk]:
+        disks = self.new_disks(tx, vm.id)
+        tx.execute("DELETE FROM restore_disk WHERE vm = ?", (vm.id,))
+        return disks
+
+    def _new_options(self, tx: Tx, vm: Vm) -> VmOptions:
+        """cloud-init must find the instance that the disks know, or it would set the guest up again."""
+        present, saved = self.with_firmware(get_options(tx, vm.id)), self.options
+        if not has_same_interfaces(self.nics, saved_nics(tx, vm.id)):
+            return with_network_reset(present, max(present.instance, saved.instance) + 1)
+        return replace(
+            present, instance=saved.instance, network_only=saved.network_only, has_reset_hook=saved.has_reset_hook
+        )
+
+
+def _retain_old_disks(tx: Tx, vm: Vm) -> None:
+    """Replicated disks are retained when their nodes have taken them out of DRBD."""
+    snapshots.leave_in_disks(tx, vm)
+    is_replicated = replicas.uses_replicas(tx, vm.id)
+    if is_replicated:
+        standby = replicas.other_node(tx, vm.id, vm.node)
+        tx.execute("INSERT OR REPLACE INTO restore_replication VALUES (?, ?)", (vm.id, standby))
+        replicas.end_protection(tx, vm.id)
+        replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=True)
+    for disk in disks_of(tx, vm.id):
+        rows.delete_disk(tx, vm.id, disk.n)
+        if not is_replicated:
+            rows.retain_disk(tx, vm, disk)
+
+
+class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):
+    """The VM, and the pool of each of its new disks."""
+
+    vm: Vm
+    pools: dict[SavedDisk, Pool]
+    remarks: tuple[Message, ...]
+
+
+def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) -> InPlacePlan:
+    """Raises the reason if the VM is gone, or its node lacks the firmware or the space. Changes nothing."""
+    spec, vm = backup.spec, find_vm(db, backup.vm)
+    if vm is None:
+        raise NotFound(
+            "vm-missing",
+            phrase("there is no VM {vm}", vm=backup.vm_name),
+            hint=phrase("leave out --replace to create it again"),
+        )
+    require_uefi(spec.firmware, spec.options)
+    if reason := missing_firmware(db, vm.node, spec.firmware, spec.options):
+        detail = phrase("node {node} {reason}", node=nodes.node_name(db, vm.node), reason=reason.message)
+        raise Conflict("firmware-missing", detail)
+    present = {disk.n: disk.pool for disk in disks_of(db, vm.id)}
+    chosen = {disk.number: request.pool or present.get(disk.number, "") for disk in spec.disks}
+    pools = choose_pools(db, spec.disks, chosen)
+    needs = bytes_by_pool(pools)
+    for pool in needs:
+        require_space(db, vm.node, pool, bytes_on_file_system(db, vm.node, pool, needs))
+    remarks = [
+        phrase("the backup has no disk {number}, so the VM loses it; it is retained", number=number)
+        for number in present
+        if number not in chosen
+    ]
+    if snapshots.snapshots_of(db, vm.id):
+        remarks.append(phrase("the VM loses its snapshots; they stay in the retained disks"))
+    if replicas.uses_replicas(db, vm.id):
+        remarks.append(phrase("the new disks are replicated after the restore; until then the VM is not protected"))
+    return InPlacePlan(vm=vm, pools=pools, remarks=tuple(remarks))
+
+
+def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, InPlaceTask, list[Message]]:
+    """Book the new disks. Returns the VM with the task to start, and the remarks for the user."""
+    if find_vm(tx, backup.vm):
+        tasks.get_own_vm(tx, backup.vm)
+    plan, spec = plan_in_place(tx, backup, request), backup.spec
+    for disk in new_disks(tx, plan.vm.id, plan.pools):
+        columns = {name: getattr(disk, name) for name in ("vm", "n", "pool", "path", "format", "size_bytes")}
+        tx.insert("restore_disk", node=plan.vm.node, **columns)
+    task = InPlaceTask(
+        backup=backup.id,
+        start=request.start,
+        generation=plan.vm.generation,
+        firmware=spec.firmware,
+        image_name=spec.image_name,
+        options=spec.options,
+        nics=spec.nics,
+    )
+    return plan.vm, task, list(plan.remarks)

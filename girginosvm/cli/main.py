@@ -27,6 +27,7 @@ from girginosvm.cli.parsing import arguments, command_parser, secret_input
 from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
+_MAX_RESTORED_VMS: Final = 100_000
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
 
 
@@ -169,6 +170,9 @@ class CommandLine:
             from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
 
             write_screenshot(remote.fetch(invocation, client, self._console)["png"], self._console)
+            return 0
+        if command["name"] == "cluster restored" and not invocation.values.get("confirm"):
+            self._console.print_result(client.get(invocation.path, {"limit": _MAX_RESTORED_VMS}).value, invocation)
             return 0
         if command["kind"] == "stream":
             run = remote.print_stream if command["method"] == "GET" else remote.upload

@@ -19,7 +19,22 @@ def result_notes(command: str, result: Any) -> list[str]:
             "No vote would be spare afterwards: one more failure would end the quorum, so no VM would be protected "
             "until enough voting nodes are online again."
         ]
+    if command == "cluster restored":
+        return _restore_notes(result)
     return []
+
+
+def _restore_notes(result: dict[str, Any]) -> list[str]:
+    if "state" not in result:
+        left_off = "Some VMs stay off until you start them; girginosvm cluster restored says why."
+        return [*([left_off] if result["vms_left_off"] else []), "To switch automatic failover on: girginosvm ha arm"]
+    if result["state"] != "unconfirmed":
+        return []
+    join = "Let each absent host join with its VMs; girginosvm membership token create shows the command."
+    return [
+        *([join] if result["absent_nodes"] else []),
+        "Schedules and backup policies are paused. Check the lists, then: girginosvm cluster restored --confirm",
+    ]
 
 
 def _arm_notes(result: dict[str, Any]) -> list[str]:

@@ -20,6 +20,7 @@ from girginosvm.features.join import conflicts as join_conflicts
 from girginosvm.features.join.admission import AdmitMember
 from girginosvm.features.membership import join_tokens, requests, responses, service
 from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.restore_pause import restored_at_ms
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
@@ -110,7 +111,12 @@ class AdmissionHandler:
 
         rows, conflicts = await self._query_database(find_conflicts)
         if not request.request or conflicts:
-            return Result(value=responses.JoinAnswer(cluster=addresses.cluster, nodes=len(rows), conflicts=conflicts))
+            restored = await self._query_database(restored_at_ms)
+            return Result(
+                value=responses.JoinAnswer(
+                    cluster=addresses.cluster, nodes=len(rows), conflicts=conflicts, restored_at_ms=restored
+                )
+            )
         self._sign(request, addresses.cluster)  # a malformed request must not use up the token
         outcome = await self._propose(
             AdmitMember(

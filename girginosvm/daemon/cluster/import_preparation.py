@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import HostError, InUse
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.daemon.cluster.node_import import ImportPlan
+from girginosvm.daemon.cluster.returning_host import as_returning, is_returning
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image.file_users import DiskFile, delete_unused
 from girginosvm.features.join.commands import JoinVm
@@ -31,10 +32,16 @@ async def prepare_import(path: Path, context: NodeContext) -> None:
     brought = {vm.id for vm in plan.vms}.difference(elsewhere)
     # A node that has learnt of its own removal has no rows for its copies any more.
     leased = () if context.settings.witness else await context.host.leases.observe()
-    for vm in sorted({*plan.replicas, *leased} - brought.intersection(plan.replicas)):
+    returns = await context.read(lambda reader: is_returning(reader, plan.origin))
+    waiting = {copy.vm for copy in plan.origin.copies if returns}  # their VM's host may not have joined yet
+    for vm in sorted({*plan.replicas, *leased} - brought.intersection(plan.replicas) - waiting):
         await _try(context, abandon_copy(context, vm))
     remains = tuple([disk for disk in plan.remains if await _may_exist(context, disk, plan.pools)])
-    prepared = msgspec.structs.replace(plan, vms=await _without_ended_work(context, plan.vms), remains=remains)
+    vms = await _without_ended_work(context, plan.vms)
+    if returns and vms:
+        domains = {domain.id: domain for domain in await context.host.domains.observe()}
+        vms = tuple(as_returning(vm, plan.origin, domains.get(vm.id)) for vm in vms)
+    prepared = msgspec.structs.replace(plan, vms=vms, remains=remains, is_returning=returns)
     if prepared != plan:
         write_file(new := path.with_suffix(".new"), msgspec.msgpack.encode(prepared))
         new.replace(path)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from ssl import SSLContext
 from typing import Any, Final
 
@@ -11,7 +11,7 @@ import msgspec
 
 from girginosvm import __version__
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
-from girginosvm.core.errors import Conflict, HostError, Invalid, Unauthenticated, Unavailable
+from girginosvm.core.errors import Conflict, HostError, Invalid, Problem, Unauthenticated, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.core.texts.messages import Message
@@ -26,6 +26,8 @@ from girginosvm.features.join import export
 from girginosvm.features.membership import requests, responses, service
 from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.replica.failover_policy import load_policy
+from girginosvm.features.restore_pause import restored_at_ms
 from girginosvm.http import client
 from girginosvm.http.backend import Result
 from girginosvm.http.certificates import tls
@@ -71,15 +73,30 @@ class JoinHandler:
         return self._in_progress
 
     async def join(
-        self, request: requests.JoinCluster, addresses: NodeAddresses, *, removed: bool, may_switch_cluster: bool
+        self,
+        request: requests.JoinCluster,
+        addresses: NodeAddresses,
+        *,
+        removed: bool,
+        may_switch_cluster: bool,
+        has_quorum: Callable[[], Awaitable[bool]],
     ) -> Result:
         """Join the cluster, or only list what the node would bring and the conflicts (``rehearse``).
 
         ``removed``: its own cluster has removed this node, or cannot be found any more. ``may_switch_cluster``: the
-        node is removed, or its cluster was split by a recovery.
+        node is removed, or its cluster was split by a recovery. Any node may join the cluster that was restored from a
+        backup of its own.
         """
         rows: tuple[MemberRow, ...] = await self._query_database(service.members)
         others = [row.name for row in rows if row.id != addresses.member]
+        if others and not may_switch_cluster and await self._is_restored_there(request, addresses):
+            if (await self._query_database(load_policy)).armed and await has_quorum():
+                raise Conflict(
+                    "not-alone",
+                    phrase("the cluster from before the restore still works, and would take over this node's VMs"),
+                    hint="girginosvm ha disarm",
+                )
+            removed = may_switch_cluster = True
         if others and not may_switch_cluster:
             raise Conflict(
                 "not-alone",
@@ -99,6 +116,21 @@ class JoinHandler:
         # would replace the one that this node is about to use.
         self._in_progress = not request.rehearse
         return result
+
+    async def _is_restored_there(self, request: requests.JoinCluster, addresses: NodeAddresses) -> bool:
+        """Whether the cluster to join is this node's own, restored without it. No member may be left to report that."""
+        try:
+            if not request.center.startswith("https://"):
+                return False
+            context = client.pinned_context(await _fetch_ca(request.center, ca_fingerprint(request.token)))
+            admission = await self._admission_request(request.token, addresses)
+            answer = await _request_admission(request.center, admission, context)
+        except Problem as problem:
+            if problem.code == "join-token":
+                raise
+            return False
+        own: int = await self._query_database(restored_at_ms)
+        return answer.cluster == addresses.cluster and answer.restored_at_ms > own
 
     async def _run_join(
         self, request: requests.JoinCluster, addresses: NodeAddresses, *, removed: bool, is_alone: bool
@@ -129,6 +161,7 @@ class JoinHandler:
         if request.rehearse:
             return Result(value=result, status=200)
         own_fingerprint = tls.fingerprint(self._certificates.ca_file.read_bytes())
+        removed = removed or answer.restored_at_ms > await self._query_database(restored_at_ms)
         if answer.cluster == addresses.cluster and token_fingerprint == own_fingerprint and not removed:
             raise Conflict("cluster-same", phrase("this node is already in that cluster"))
         if conflicts:

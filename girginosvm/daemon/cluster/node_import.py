@@ -17,6 +17,8 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.cluster.returning_host import Origin, read_origin, settings_commands
+from girginosvm.features.cluster_restore.copies import ReturnCopy
 from girginosvm.features.context import ReadFn
 from girginosvm.features.image.commands import RecordImage
 from girginosvm.features.image.service import file_name
@@ -24,6 +26,7 @@ from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.join.conflicts import cluster_network_name
 from girginosvm.features.join.export import joining_vms
 from girginosvm.features.join.remains import remaining_disks
+from girginosvm.features.join.returning_settings import ReturnSettings
 from girginosvm.features.membership.responses import (
     ImportedImage,
     ImportedNetwork,
@@ -40,7 +43,7 @@ from girginosvm.features.storage.commands import AddPool, ImportDisk
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
-_ImportCommand = AddPool | AddNetwork | RecordImage | JoinVm | ImportDisk
+_ImportCommand = AddPool | AddNetwork | RecordImage | JoinVm | ImportDisk | ReturnSettings | ReturnCopy
 _PERMANENT_ERRORS: Final = (Conflict, Invalid, NotFound, SafetyCheckFailed)  # a retry would be refused, too
 _EXISTING_CODES: Final = ("pool-exists", "network-exists", "image-exists", "vm-brought", "disk-brought")
 _MAX_NAME_LENGTH: Final = 63
@@ -62,6 +65,8 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
     remains: tuple[ImportDisk, ...] = ()  # volumes of unfinished work and copies, retained unless a VM uses them
     replicas: tuple[str, ...] = ()  # the IDs of the VMs of which the node has a copy
     deleted_images: tuple[str, ...] = ()  # names of files that are still to be deleted
+    origin: Origin = Origin()
+    is_returning: bool = False  # the cluster is that of ``origin``, and was restored from a backup
 
 
 def previous_archive(path: Path) -> str:
@@ -122,6 +127,7 @@ def build_import_plan(
         remains=remaining_disks(reader, node),
         replicas=tuple(reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (node,))),
         deleted_images=_unwanted_image_files(reader, node),
+        origin=read_origin(reader, node, vms, node_inventory(reader, node)),
     )
     return msgspec.msgpack.encode(plan)
 
@@ -262,7 +268,9 @@ async def import_node(
         return
     import_plan = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan)
     networks = (msgspec.structs.replace(network, node=network.node and node) for network in import_plan.networks)
-    shared: tuple[_ImportCommand, ...] = (*import_plan.pools, *networks)
+    origin = import_plan.origin if import_plan.is_returning else None
+    settings = settings_commands(origin, node, name) if origin else ()
+    shared: tuple[_ImportCommand, ...] = (*settings, *import_plan.pools, *networks)
     for command in shared:
         await _propose_once(propose, command, log)
     for image in import_plan.images:
@@ -283,6 +291,8 @@ async def import_node(
     in_use = await query_database(lambda reader: _known_volumes(reader, node))
     for disk in (*import_plan.disks, *(disk for disk in import_plan.remains if disk.path not in in_use)):
         await _propose_once(propose, msgspec.structs.replace(disk, node=node), log)
+    for copy in origin.copies if origin else ():
+        await _propose_once(propose, ReturnCopy(node=node, copy=copy), log)
     path.unlink()
     fsync_path(path.parent)
     log.info("membership.brought", vms=len(import_plan.vms), images=len(import_plan.images))

@@ -331,6 +331,7 @@ class MembershipService:
             await self._reachable_addresses(),
             removed=removed,
             may_switch_cluster=removed or bool(self._split_cluster_with),
+            has_quorum=self._is_up_to_date,
         )
 
 

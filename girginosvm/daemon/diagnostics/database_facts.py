@@ -13,6 +13,7 @@ from girginosvm.daemon.api import settings_token
 from girginosvm.features.auth import service as auth
 from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
+from girginosvm.features.cluster_restore.queries import count_missing
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import facts
 from girginosvm.features.firewall.size_limit import oversized_firewalls
@@ -25,6 +26,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import load_policy
+from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.user_data import names_over_limit
 from girginosvm.hypervisor import host_stats
@@ -42,6 +44,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     replication: facts.Replication | None = None
     replication_network: facts.ReplicationNetwork | None = None
     failover: facts.Failover | None = None
+    vms_missing_since_restore: int | None = None
     failed_networks: tuple[facts.Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()
     oversized_firewalls: tuple[tuple[str, int], ...] = ()
@@ -75,6 +78,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             replication=_replication_facts(reader, node),
             replication_network=replication_network_facts(reader, node, config.replication_address),
             failover=failover_facts(reader, host_stats.system_uuid()),
+            vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             networks_without_dns=_networks_without_dns(reader, context),
             oversized_firewalls=oversized_firewalls(reader),

@@ -154,6 +154,7 @@ class Doctor:
             replication=await self._check_replication(tables.replication),
             replication_network=tables.replication_network,
             failover=tables.failover,
+            vms_missing_since_restore=tables.vms_missing_since_restore,
             fast_failover=await fast_failover_facts(self._context),
             failed_networks=tables.failed_networks,
             networks_without_dns=tables.networks_without_dns,

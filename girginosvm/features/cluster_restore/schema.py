@@ -3,7 +3,7 @@
 ``cluster_restore`` has one row from the first restore on. ``first_minor``: until the confirmation, new replicated disks
 get device numbers from here on, since hosts that have not joined yet use lower ones. ``restore_note``: settings in
 which a host differed from the backup. ``waiting_copy``: copies of replicated disks whose VM has not returned yet, as a
-``ReturningCopy`` in JSON. ``waits`` is 0 once the node is to take such a copy down.
+``ReturningCopy`` in JSON.
 """
 
 from typing import Final
@@ -23,9 +23,9 @@ CREATE TABLE restore_note (
   kind TEXT NOT NULL, name TEXT NOT NULL, node_name TEXT NOT NULL, PRIMARY KEY (kind, name, node_name)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE waiting_copy (
-  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, copy TEXT NOT NULL, waits INTEGER NOT NULL,
-  PRIMARY KEY (vm, node)
+  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, copy TEXT NOT NULL, PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX waiting_copy_node ON waiting_copy (node, vm);
 """,
         level=3,
     ),

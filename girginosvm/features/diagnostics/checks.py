@@ -11,6 +11,7 @@ from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.diagnostics.responses import Check, State
+from girginosvm.features.diagnostics.restore_checks import check_restore
 
 CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_agent,
@@ -38,6 +39,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_images,
     node.check_ports,
     node.check_operations,
+    check_restore,
     cluster.check_nodes,
     cluster.check_releases,
     cluster.check_tokens,

@@ -115,6 +115,8 @@ MESSAGES: Final = {
     "replication-network.ok": "disks are replicated from the address {address}",
     "replication.ok": "copies of disks on this node: {count}; all are up to date",
     "failover.nested": "this node is a VM on node {node}; if that host fails, the cluster loses two votes",
+    "restore.unconfirmed": "the restore of the center is not confirmed, so schedules and backup policies are paused; "
+    "missing VMs: {count}",
     "failover.off": "VMs have replicated disks, but automatic failover is off",
     "failover.unprotected": "these VMs would not be taken over if their host failed: {names}",
     "probes.off": "fast failover is off, so the VMs of a failed host start only after stale_after",
@@ -209,6 +211,7 @@ ADVICE: Final = {
     "replication-network": "check the setting replication_address, and the addresses of the host: ip address",
     "replication": "girginosvm drbd status; girginosvm explain drbd-unavailable",
     "failover": "girginosvm ha status",
+    "restore": "girginosvm cluster restored",
     "failover.off": "girginosvm ha arm",
     "probes.off": "if no host is ever cut off for a second: girginosvm ha arm --dead-after 800ms",
     "probes.silent": "open TCP port 49215 between all nodes, also on witnesses",

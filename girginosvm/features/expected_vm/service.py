@@ -109,7 +109,7 @@ def put_back(tx: Tx, row: ExpectedVm) -> None:
 def accept(tx: Tx, except_for: list[str]) -> None:
     """End all reservations, and count the VMs that have returned as being in use, but for those with these IDs."""
     expected_leases.release_all(tx)
-    tx.execute("UPDATE expected_vm SET is_held = 0, is_used = 1 WHERE state = 'returned'")
+    tx.execute("UPDATE expected_vm SET is_held = 0, resumes = 0, is_used = 1 WHERE state = 'returned'")
     for vm in except_for:
         tx.execute("UPDATE expected_vm SET is_held = 1, is_used = 0 WHERE vm = ?", (vm,))
 

@@ -172,3 +172,10 @@ class RemoveGroup(Command, frozen=True, kw_only=True):
             )
         tx.event("group.removed", "group", self.group, event_text("group.removed", name=name))
         return {"group": self.group}
+
+
+def insert_group(tx: Tx, name: str, rules: tuple[FirewallRule, ...]) -> str:
+    """Add a security group that a host has brought, and return its ID."""
+    group, text = tx.new_id(), msgspec.json.encode(rules).decode()
+    tx.insert("security_group", id=group, created_index=tx.index, name=name, rules=text)
+    return group

@@ -2,9 +2,10 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Delete, Holding, Keep
+from girginosvm.core.holdings import Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha import commands, failed_starts, failover, policy_commands, queries, schema
+from girginosvm.features.ha.policy import store_brought_settings
 from girginosvm.features.replica.failover_policy import Policy
 
 
@@ -43,7 +44,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("ha_node_policy", node=Delete()),
-        Holding("ha_vm", vm=Keep()),  # deleted with the replicated disks
+        Holding("ha_vm", vm=Keep(), join=Copy(store=store_brought_settings, level=3)),  # goes with the replicated disks
         Holding("ha_decision", vm=Keep(), node=Keep()),
     ),
     schema_names={Policy: "HaPolicy"},

@@ -8,6 +8,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import Policy, load_policy
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -42,3 +43,8 @@ def change_vm(tx: Tx, vm: str, **columns: int) -> None:
     tx.execute("INSERT INTO ha_vm (vm) VALUES (?) ON CONFLICT DO NOTHING", (vm,))
     assignments = ", ".join(f"{name} = ?" for name in columns)
     tx.execute(f"UPDATE ha_vm SET {assignments} WHERE vm = ?", (*columns.values(), vm))
+
+
+def store_brought_settings(tx: Tx, row: Row) -> None:
+    """Store what a user has set for the failover of a VM that joins the cluster."""
+    change_vm(tx, row["vm"], paused=row.get("paused", 0), priority=row.get("priority", 0))

@@ -147,8 +147,18 @@ class RecordImage(Command, frozen=True, kw_only=True):
         tx.execute("INSERT OR IGNORE INTO image_gone VALUES (?, ?, ?)", (failed.id, failed.node, failed.format))
         return ""
 
+    @since(level=3)
+    def _complete_download(self, tx: Tx) -> None:
+        """The cluster may have missed the end of the download, as after a restore of the center."""
+        tx.execute(
+            "UPDATE image SET state = 'ready', problem_code = '', problem = '', virtual_bytes = ? "
+            "WHERE id = ? AND state = 'failed'",
+            (self.virtual_bytes, self.id),
+        )
+
     def _reattach_copy(self, tx: Tx) -> dict[str, str]:
         """Register the file that a lost node has brought back, of an image that the cluster still has."""
+        self._complete_download(tx)
         tx.execute("DELETE FROM image_copy WHERE image = ? AND node = ?", (self.id, self.node))
         tx.insert(
             "image_copy",

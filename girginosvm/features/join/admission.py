@@ -17,6 +17,8 @@ from girginosvm.features.membership import service as membership
 from girginosvm.features.membership.commands import Answer, HostPort, Level, MemberId, Release
 from girginosvm.features.membership.join_tokens import TokenHash
 from girginosvm.features.node import service as nodes
+from girginosvm.features.restore_pause import restored_at_ms
+from girginosvm.state import restores
 from girginosvm.state.tx import Tx
 
 
@@ -63,6 +65,8 @@ class AdmitMember(Command, frozen=True, kw_only=True):
         lost_id = membership.lost_node_named(tx, self.name)
         abandoned_id = membership.abandoned_join(tx, self.name, self.address)
         for former_id in filter(None, (lost_id, abandoned_id)):  # the operators' settings for the host still apply
+            if restored_at_ms(tx):
+                restores.move_settings(tx, former_id, self.member)
             nodes.move_settings_to(tx, former_id, self.member)
             centers.move_settings_to(tx, former_id, self.member)
             images.move_copies_to(tx, former_id, self.member, [image.id for image in self.brought.images])

@@ -13,9 +13,13 @@ from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster_restore import arrival
+from girginosvm.features.expected_vm import service as expected
+from girginosvm.features.expected_vm.records import find_expected
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import FirewallPolicy
 from girginosvm.features.image import service as images
+from girginosvm.features.network import expected_leases
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.ipv6 import assign_ipv6
 from girginosvm.features.network.records import get_network
@@ -31,8 +35,8 @@ from girginosvm.features.snapshot.service import (
 )
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
 from girginosvm.features.vm.options import VmOptions, store_options
-from girginosvm.features.vm.records import Nic
-from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_nic, insert_vm
+from girginosvm.features.vm.records import Nic, find_vm
+from girginosvm.features.vm.rows import check_name_unused, claim_disk, insert_nic, insert_vm
 from girginosvm.features.vm.service import get_vm, save_placement, set_desired
 from girginosvm.features.vm.tasks import has_guest
 from girginosvm.state import row_copies
@@ -92,14 +96,23 @@ class JoinVm(Command, frozen=True, kw_only=True):
     stop_by_ms: Annotated[int, field("When it is powered off; 0: never.", ge=0, since=3)] = 0
     deleted: Annotated[bool, field("The VM was being deleted. That continues, but keeps its disks.", since=3)] = False
     left_out: Annotated[str, field("Tables whose rows were too large to bring.", max_length=1000, since=3)] = ""
+    returns: Annotated[
+        arrival.Return | None, field("The VM on its host, if that is from before a restore of the center.", since=3)
+    ] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        if tx.one("SELECT 1 FROM vm WHERE id = ?", (self.id,)):
-            raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=self.name))
-        if not self.deleted:
+        if present := find_vm(tx, self.id):
+            if self.returns is None:
+                raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=self.name))
+            if not arrival.replaces(tx, present, self.node, self.returns):
+                arrival.give_way(tx, present, self.node, self.returns, self.disks)
+                return {"vm": self.id}
+        # A deletion that was waiting at the time of a backup may have been taken back since.
+        if not self.deleted and find_expected(tx, self.id) is None:
             self._check_not_deleted(tx)
-        check_name_free(tx, self.project, self.name)
+        check_name_unused(tx, self.project, self.name)
+        expected.end_reservations(tx, self.id)
         self._insert_vm(tx)
         self._insert_disks(tx)
         self._insert_interfaces(tx)
@@ -112,7 +125,14 @@ class JoinVm(Command, frozen=True, kw_only=True):
             text = event_text("vm.brought.partly", name=self.name, tables=self.left_out)
         tx.event("vm.brought", "vm", self.id, text)
         self._continue_request(tx)
+        if self.returns is not None:
+            arrival.complete(tx, self.id, self.returns)
         return {"vm": self.id}
+
+    @property
+    def _is_held(self) -> bool:
+        """Whether the VM stays off for now, since another host may have it, too."""
+        return self.returns is not None and not self.returns.has_guest
 
     def _insert_vm(self, tx: Tx) -> None:
         insert_vm(
@@ -122,7 +142,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
             project=self.project,
             node=self.node,
             generation=self.generation,
-            power=self.power,
+            power="off" if self._is_held else self.power,
             adopted=int(self.adopted),
             vcpu=self.vcpu,
             memory_bytes=self.memory_bytes,
@@ -159,6 +179,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
     def _insert_interfaces(self, tx: Tx) -> None:
         for position, nic in enumerate(self.nics):
             n, network = nic.number or position, row_copies.network_id(tx, nic.network)
+            expected_leases.give_way(tx, network, nic.mac, (nic.address, nic.address6))
             insert_nic(
                 tx,
                 Nic(vm=self.id, n=n, network=network, mac=nic.mac, address=nic.address, tap=nic.tap, bridge=nic.bridge),
@@ -198,7 +219,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.id)
         if self.deleted:
             set_desired(tx, row, "vm.destroy", power="off", stop_mode="force", doomed="keep")
-        elif self.power == "off" and has_guest(tx, self.id):
+        elif self.power == "off" and has_guest(tx, self.id) and not self._is_held:
             set_desired(tx, row, "vm.stop", stop_mode=self.stop_mode, stop_by_ms=self.stop_by_ms)
 
     @since(version=3)

@@ -42,8 +42,8 @@ def find_conflicts(
     }
     for vm in (vm for vm in inventory.vms if not _has_moved_on(db, vm.id, lost_id)):
         conflicts += _find_vm_conflicts(db, vm, lost_id, network_names)
-    conflicts += filter(None, (_find_network_conflict(db, network, inventory) for network in inventory.networks))
-    conflicts += filter(None, (_find_pool_conflict(db, pool) for pool in inventory.pools))
+    conflicts += filter(None, (find_network_conflict(db, network, inventory) for network in inventory.networks))
+    conflicts += filter(None, (find_pool_conflict(db, pool) for pool in inventory.pools))
     return tuple(conflicts)
 
 
@@ -95,7 +95,8 @@ def _find_node_conflicts(db: Reader | Tx, name: str, address: str, lost_id: str,
     return conflicts
 
 
-def _find_network_conflict(db: Reader | Tx, network: ImportedNetwork, inventory: NodeInventory) -> str:
+def find_network_conflict(db: Reader | Tx, network: ImportedNetwork, inventory: NodeInventory) -> str:
+    """Return why the cluster cannot take over one of the networks of a node, or an empty text."""
     cluster_name = cluster_network_name(db, network.name, network.kind, network.bridge, network.cidr)
     existing = network_named(db, cluster_name)
     if existing is None:
@@ -127,7 +128,8 @@ def _describe(network: Network | ImportedNetwork) -> str:
     return f"{' '.join(filter(None, parts))} on {network.bridge}"
 
 
-def _find_pool_conflict(db: Reader | Tx, pool: ImportedPool) -> str:
+def find_pool_conflict(db: Reader | Tx, pool: ImportedPool) -> str:
+    """Return why the cluster cannot take over a pool of a node, or an empty text."""
     row = db.one("SELECT path FROM pool WHERE name = ?", (pool.name,))
     if row is None:
         # From feature level 2 on, pools may share a directory.

@@ -114,8 +114,8 @@ class Peer(msgspec.Struct, frozen=True):
 
 
 class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """What an admitted node needs: keys, certificate and members. A dry run has ``cluster``, ``nodes`` and
-    ``conflicts`` only."""
+    """What an admitted node needs: keys, certificate and members. A dry run has ``cluster``, ``nodes``,
+    ``conflicts``, and the time at which the center was last restored, or 0."""
 
     cluster: str
     nodes: int
@@ -125,6 +125,7 @@ class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     authority_key: str = ""
     cluster_key: str = ""
     members: tuple[Peer, ...] = ()
+    restored_at_ms: int = 0
 
 
 class JoinResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -18,11 +18,16 @@ def discard_guests(tx: Tx, row: Vm, node: str) -> None:
     was_moving = tx.execute("DELETE FROM vm_migration WHERE vm = ?", (vm,))
     has_leftover = tx.one("SELECT 1 FROM vm_leftover WHERE vm = ? AND node = ?", (vm, node))
     for host in (old, node) if was_moving or has_leftover else (old,):
-        tx.execute(
-            "INSERT INTO vm_leftover (node, vm, name, generation, disks, moved) VALUES (?, ?, ?, ?, '[]', ?) "
-            "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
-            (host, vm, row.name, row.generation, LeftoverKind.TAKEN_OVER.value),
-        )
+        discard_guest(tx, host, row, row.generation)
+
+
+def discard_guest(tx: Tx, node: str, row: Vm, generation: int) -> None:
+    """Let a node power off and remove its domain of a VM, unless that is newer than ``generation``."""
+    tx.execute(
+        "INSERT INTO vm_leftover (node, vm, name, generation, disks, moved) VALUES (?, ?, ?, ?, '[]', ?) "
+        "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
+        (node, row.id, row.name, generation, LeftoverKind.TAKEN_OVER.value),
+    )
 
 
 @since(level=3)

@@ -42,6 +42,7 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     is_replaced: bool
     is_restorable: bool
     awaits_promotion: bool
+    is_held: bool
     attach_requested: bool | None = None
     undecided: bool = False
     wrote_alone: bool = False
@@ -72,6 +73,7 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         _OwnCopy,
         "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
         "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
+        "EXISTS (SELECT 1 FROM expected_vm e WHERE e.vm = r.vm AND e.is_held) AS is_held, "
         "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable, "
         "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
         "ifnull((SELECT promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL "
@@ -175,4 +177,5 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         closes_interfaces=_closes_interfaces(reader),
         is_taken_over=is_taken_over,
         stale_after_ms=policy.stale_after_s * 1000,
+        is_held=row.is_held and not row.forced,
     )

@@ -177,6 +177,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     closes_interfaces: bool = False  # below feature level 3 the whole VM waits for the end of the last grant
     is_taken_over: bool = False
     stale_after_ms: int = 0
+    is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
 
 
 class LocalState(msgspec.Struct):
@@ -411,7 +412,7 @@ def _plan_connection(
 def _plan_promotion(
     desired: DesiredReplica, observed: ObservedReplica, lease: ObservedLease, now_ms: int
 ) -> tuple[Step, ...]:
-    if observed.primary or desired.is_handed_over:
+    if observed.primary or desired.is_handed_over or (desired.is_held and not observed.is_connected):
         return ()
     if not desired.has_vm:
         is_ready = observed.is_in_sync or (observed.is_compared and observed.peer_disk == "missing")

@@ -69,6 +69,7 @@ class ReplicaReconciler:
         "node_away",
         "ha_policy",
         "ha_vm",
+        "cluster_restore",
     )
     resync_s = 30.0
 

@@ -18,6 +18,7 @@ from girginosvm.features.replica import legacy
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.disks import disks_of, request_iso
 from girginosvm.features.replica.records import ObservedCopy
+from girginosvm.features.storage.records import find_retained_disk_at
 from girginosvm.features.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
@@ -90,6 +91,7 @@ def require_usable_source(db: Reader | Tx, vm: VmView) -> None:
 @since(level=3, before=legacy.replace_standby)
 def replace_standby(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
     """Give a VM a new copy on the node ``second``, in place of that of its standby node, if it has one."""
+    _require_free_paths(tx, vm, second)
     own_number = tx.value("SELECT number FROM replica WHERE vm = ? AND node = ?", (vm.id, vm.node))
     port = replicas.free_port(tx, vm.node, second)
     replicas.end_protection(tx, vm.id)
@@ -103,6 +105,19 @@ def replace_standby(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
         tx.insert("replica", vm=vm.id, node=second, number=1 - own_number, removing=0, keeps=0, booked=1)
     tx.execute("INSERT INTO replica_incomplete VALUES (?, ?) ON CONFLICT DO NOTHING", copy)
     request_iso(tx, *copy)
+
+
+def _require_free_paths(tx: Tx, vm: VmView, node: str) -> None:
+    """A copy has the same paths on each node. A host that has joined again may have its old one as retained disks."""
+    for disk in disks_of(tx, vm.id):
+        if find_retained_disk_at(tx, node, disk.backing):
+            detail = phrase(
+                "node {node} has an earlier copy of VM {name}, which may have writes that no other one has",
+                node=nodes.node_name(tx, node),
+                name=vm.name,
+            )
+            hint = phrase("delete its retained disks first (girginosvm storage disk list), or choose another node")
+            raise Conflict("replica-leftover", detail, hint=hint)
 
 
 def _renew(tx: Tx, vm: VmView, node: str) -> None:

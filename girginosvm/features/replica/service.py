@@ -279,7 +279,8 @@ def free_port(tx: Tx, first: str, second: str) -> int:
         "ORDER BY o.vm, o.node, r.node",
         (first, second),
     )
-    used = {*(row["port"] for row in rows), *earlier}
+    waiting = tx.column("SELECT port FROM waiting_copy WHERE node IN (?, ?) ORDER BY vm, node", (first, second))
+    used = {*(row["port"] for row in rows), *earlier, *waiting}
     port = next((port for port in PORTS if port not in used), 0)
     if not port:
         names = phrase(
@@ -293,12 +294,15 @@ def free_port(tx: Tx, first: str, second: str) -> int:
 def free_minor(tx: Tx) -> int:
     """Return the lowest free minor number for a DRBD device.
 
-    A disk has the same number on every node, so that the VM can run on each.
+    A disk has the same number on every node, so that the VM can run on each. After a restore of the center, hosts use
+    numbers that the database does not know.
     """
+    first = tx.value("SELECT first_minor FROM cluster_restore WHERE confirmed_at_ms = 0") or _FIRST_MINOR
     row = tx.all(
-        "SELECT used.minor + 1 AS minor FROM (SELECT ? AS minor UNION ALL SELECT minor FROM replica_disk "
-        "UNION ALL SELECT minor FROM disk_change) used WHERE used.minor + 1 NOT IN (SELECT minor FROM replica_disk "
-        "UNION ALL SELECT minor FROM disk_change) ORDER BY used.minor LIMIT 1",
-        (_FIRST_MINOR - 1,),
+        "WITH used AS (SELECT minor FROM replica_disk UNION ALL SELECT minor FROM disk_change UNION ALL "
+        "SELECT value ->> 'minor' FROM waiting_copy, json_each(copy, '$.disks')) "
+        "SELECT minor + 1 AS minor FROM (SELECT ?1 AS minor UNION ALL SELECT minor FROM used WHERE minor > ?1) "
+        "WHERE minor + 1 NOT IN (SELECT minor FROM used) ORDER BY 1 LIMIT 1",
+        (first - 1,),
     )[0]
     return int(row["minor"])

@@ -10,6 +10,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
+from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.schedule import legacy, service
 from girginosvm.features.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.schedule.records import StoredSchedule
@@ -155,6 +156,8 @@ class RunSchedule(Command, frozen=True, kw_only=True):
         )
         if row is None:
             return {"result": "not-due"}
+        if is_paused(tx):
+            return {"result": "busy"}
         vm, cron, due_ms = get_vm(tx, row.vm), parse_cron(row.cron), row.next_ms
         names, result, operation = {"name": vm.name, "what": row.action}, "missed", ""
         if due_ms < tx.log_time_ms - MAX_DELAY_MS:  # one event for all that were missed

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.context import NodeContext
+from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -21,7 +22,7 @@ class ScheduleReconciler:
     """
 
     name = "schedule"
-    watched_tables = ("schedule", "placement")
+    watched_tables = ("schedule", "placement", "cluster_restore")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -43,5 +44,5 @@ class ScheduleReconciler:
         return min(waits_ms) / 1000 if waits_ms else None
 
     def _load(self, reader: Reader) -> tuple[list[Row], int]:
-        rows = reader.all(_SQL, (self._context.node,))
+        rows = [] if is_paused(reader) else reader.all(_SQL, (self._context.node,))
         return rows, self._context.log_clock.now_ms(reader.log_time_ms)

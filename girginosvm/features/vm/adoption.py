@@ -1,5 +1,6 @@
 """The command that lets girginosvm manage an existing libvirt VM."""
 
+import contextlib
 import itertools
 from typing import Annotated, Final
 
@@ -11,7 +12,10 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.host.host_types import DiskSpec, ObservedNic
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.expected_vm import service as expected
+from girginosvm.features.expected_vm.records import ExpectedVm, find_expected
 from girginosvm.features.firewall import service as firewalls
+from girginosvm.features.firewall.rules import OPEN, FirewallPolicy
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.node import service as nodes
@@ -21,7 +25,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.vm import legacy
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.records import UnmanagedVm
-from girginosvm.features.vm.rows import check_name_free, claim_disk, insert_vm
+from girginosvm.features.vm.rows import check_name_free, check_name_unused, claim_disk, insert_vm, update_vm
 from girginosvm.features.vm.service import (
     OperationStarted,
     save_placement,
@@ -48,6 +52,16 @@ def _interface_numbers(tx: Tx, vm: str, nics: tuple[ObservedNic, ...]) -> list[i
     return [own.pop(nic.tap) if nic.tap in own else next(free) for nic in nics]
 
 
+def _restore_settings(tx: Tx, known: ExpectedVm, row: UnmanagedVm) -> None:
+    """Give a VM what the backup of the center had, and its libvirt domain has not."""
+    update_vm(tx, known.vm, tags=known.tags, notes=known.notes, external_id=known.external_id)
+    if tx.one("SELECT 1 FROM vm_nic WHERE vm = ? AND network <> '' LIMIT 1", (known.vm,)):
+        policy = msgspec.json.decode(known.firewall, type=FirewallPolicy) if known.firewall else OPEN
+        with contextlib.suppress(NotFound):  # one of its groups was deleted, so it keeps the preset of its network
+            firewalls.store(tx, known.vm, policy)
+    expected.record_return(tx, known.vm, row.generation, is_held=row.state not in ("running", "paused"), resumes=False)
+
+
 @action(
     "POST /v1/vms/{vm}/adopt",
     cli="vm adopt",
@@ -65,7 +79,8 @@ class AdoptVm(Command, frozen=True, kw_only=True):
 
     A VM of this cluster that has returned with a lost node gets its addresses and its anti-spoofing filter back. If
     another VM has one of the addresses by now, the VM is not adopted. If girginosvm has created the VM, and the cluster
-    has its pools and images, it becomes an ordinary VM again."""
+    has its pools and images, it becomes an ordinary VM again. After a restore of the center, a VM of the backup also
+    gets its name, project, tags, notes and firewall back."""
 
     vm: Annotated[str, field("UUID of the VM in libvirt.", min_length=36, max_length=36)]
     name: Annotated[str, field("New name of the VM; empty: its name in libvirt.", max_length=63)] = ""
@@ -81,20 +96,23 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         if tx.version > 1 and self.vm != self.vm.lower():  # some tools print UUIDs in capitals
             return msgspec.structs.replace(self, vm=self.vm.lower()).apply(tx)
         row = self._find_unmanaged(tx)
-        name = self.name or row.name
+        known = find_expected(tx, self.vm)
+        name = self.name or (known or row).name
+        project = known.project if known and self.project == "default" else self.project
         try:
             msgspec.convert(name, Name)
         except msgspec.ValidationError as error:
             detail = phrase("{name} is not a valid VM name; choose another one with --name", name=repr(name))
             raise Invalid("name-invalid", detail, errors=(field_error("/name", detail),)) from error
-        check_project(tx, self.project)
-        check_name_free(tx, self.project, name)
+        check_project(tx, project)
+        (check_name_unused if known else check_name_free)(tx, project, name)
+        expected.end_reservations(tx, self.vm)
         generation = _first_generation(tx, row)
         insert_vm(
             tx,
             self.vm,
             name=name,
-            project=self.project,
+            project=project,
             node=row.node,
             generation=generation,
             power="on" if row.state in ("running", "paused") else "off",
@@ -105,6 +123,8 @@ class AdoptVm(Command, frozen=True, kw_only=True):
             created_at_ms=tx.log_time_ms,
         )
         self._insert_devices(tx, row)
+        if known is not None:
+            _restore_settings(tx, known, row)
         node = nodes.get_node(tx, row.node)
         reason = candidate_result(row.node, node.name, "", PlacementMessage("adopted"))
         save_placement(tx, self.vm, row.node, generation, (reason,))

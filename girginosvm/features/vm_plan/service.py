@@ -66,3 +66,10 @@ def get_plan(db: Reader | Tx, name: str) -> Plan:
     if row is None:
         raise NotFound("plan-missing", phrase("there is no plan {name}", name=name))
     return to_plan(row)
+
+
+def insert_missing_plan(tx: Tx, plan: Plan) -> None:
+    """Add a plan that a host has brought, unless there is one of its name."""
+    if not tx.one("SELECT 1 FROM plan WHERE name = ?", (plan.name,)):
+        columns = {name: value for name, value in msgspec.structs.asdict(plan).items() if name != "dedicated"}
+        tx.insert("plan", created_index=tx.index, **columns)

@@ -86,6 +86,13 @@ class FakeResource(msgspec.Struct):
         """Return the copies that are connected to this one."""
         return [copy for name, copy in self.copies.items() if self.is_connected(node, name)]
 
+    def rename(self, old: str, new: str) -> None:
+        """Keep the copy of a host that has joined a cluster under a new ID. It loses its connection, as with DRBD."""
+        self.copies[old].link = ""
+        self.settle()
+        self.copies[new] = self.copies.pop(old)
+        self.unaware = {new if node == old else node: peer for node, peer in self.unaware.items()}
+
     def begin_generation(self, node: str) -> None:
         """Mark the data of this copy, and of those connected to it, as different from all others."""
         self.generations += 1

@@ -65,6 +65,8 @@ class FakeReplicas:
         with self._state.edit("replicas") as replicas:
             replicas[spec.vm] = msgspec.to_builtins(spec)
         with _link(spec).edit() as resource:
+            if before and before["node"] != spec.node and before["node"] in resource.copies:
+                resource.rename(before["node"], spec.node)
             copy = resource.copies.get(spec.node)
             if copy is None:
                 copy = resource.copies[spec.node] = msgspec.convert(saved or {}, FakeCopy, str_keys=True)

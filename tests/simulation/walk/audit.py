@@ -10,6 +10,11 @@ from girginosvm.core.access import Actor, Role
 
 # What nodes observe or decide by themselves, and what the walk does in their name. All other events need a user.
 _EVENTS_OF_NODES = {
+    "vm.brought-twice",
+    "vm.copy-returned",
+    "group.brought",
+    "group.differs",
+    "network.replaced",
     *("cluster.founded", "cluster.level-raised", "membership.token-created", "membership.admitted"),
     *(
         "membership.joined",

@@ -44,14 +44,13 @@ async def join(world, node, cluster, exported):
         release=__version__,
         level=REGISTRY.level,
     )
+    await arrive(world, node, cluster, member, exported)
+
+
+async def arrive(world, node, cluster, member, exported):
+    """Let a node that the cluster has let in import what it brings, and start its agent."""
     plan = node.host.settings.path("import-plan")
     plan.write_bytes(exported.plan)
-    for link in world.links.values():  # DRBD knows a copy by its host, and the fake by the ID of the node
-        with link.edit() as state:
-            if node.id in state.copies:
-                state.copies[member] = state.copies.pop(node.id)
-    for resource in node.host.state.section("replicas").values():
-        resource["node"] = member
     node.id, node.cluster = member, cluster
     if node not in cluster.nodes:
         cluster.nodes.append(node)

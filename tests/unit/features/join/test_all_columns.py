@@ -25,7 +25,8 @@ from tests.support.node_records import create_cluster, create_vm
 TABLES_LEFT_OUT = {
     "the node reports it again": {"vm_restart", "firewall_found", "replica_found", "announcement", "vm_uefi"},
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
-    "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "ha_vm", "failback_vm", "former_node"},
+    "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "failback_vm", "former_node"},
+    "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "the count of resets begins again": {"guest_reset"},
     "the firewall comes with the rules of its groups": {"security_group_use"},
     "the VM brings only its own copy, which gets the address of its node anew": {
@@ -51,6 +52,7 @@ COMPARED_ELSEWHERE = {
     "replica",
     "replica_set",
     "replica_disk",
+    "ha_vm",
 }
 NETWORK = AddNetwork(name="lan", bridge="br0", cidr="10.9.0.0/24", cidr6="2001:db8::/64")
 

@@ -1,0 +1,151 @@
+"""The real restic works on what we write, and we continue after it has pruned or repaired a repository."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+
+import pytest
+
+from girginosvm.backup.restic import program, verification
+from girginosvm.core.errors import HostError
+from tests.support.repositories import (
+    DISK,
+    MIB,
+    PASSWORD,
+    MemoryDisk,
+    change_byte,
+    directory_store,
+    files_of,
+    open_repository,
+    restic,
+    restored_checksum,
+)
+
+pytestmark = pytest.mark.host
+
+
+class Backups:
+    """Two backups of a disk, which differ in its first four MiB."""
+
+    def __init__(self, root):
+        self.path, self.store, self.disk = root / "repository", directory_store(root), MemoryDisk(8 * MIB + 512)
+        self.repository = open_repository(self.store)
+        self.checksums = {}
+        self.first = self.add(None)
+        self.first_pack, self.first_tree = files_of(self.path, "data")
+        self.disk.write(0, os.urandom(4 * MIB))
+        self.second = self.add(self.first)
+        self.second_pack = next(path for path in files_of(self.path, "data") if path != self.first_pack)
+
+    def add(self, parent):
+        files = {"vm.json": b'{"name": "web"}', "empty": b""}
+        self.summary = self.repository.write_snapshot({DISK: self.disk}, files, parent, ["vm=web"])
+        self.checksums[self.summary.snapshot_id] = self.disk.checksum
+        self.disk.changes = []
+        return self.summary.snapshot_id
+
+    def is_restorable(self, snapshot):
+        by_restic = hashlib.sha256(restic(self.store, "dump", snapshot, DISK)).hexdigest()
+        return by_restic == restored_checksum(self.repository, snapshot) == self.checksums[snapshot]
+
+    def verify(self):
+        findings = verification.examine(self.store, PASSWORD, self.checksums)
+        assert findings.complaint
+        return verification.repair(self.store, PASSWORD, self.checksums, findings)
+
+
+@pytest.fixture
+def backups(tmp_path):
+    return Backups(tmp_path)
+
+
+def test_restic_checks_lists_dumps_and_restores(backups, tmp_path):
+    assert b"no errors were found" in restic(backups.store, "check", "--read-data")
+    listed = json.loads(restic(backups.store, "snapshots", "--json", "--tag", "vm=web"))
+    assert [snapshot["id"] for snapshot in listed] == [backups.first, backups.second]
+    assert backups.is_restorable(backups.first)
+
+    restic(backups.store, "restore", "latest", "--verify", "--target", str(tmp_path / "out"))
+    assert hashlib.sha256((tmp_path / "out" / DISK).read_bytes()).hexdigest() == backups.disk.checksum
+    assert (tmp_path / "out/vm.json").read_bytes() == b'{"name": "web"}'
+
+
+def test_a_mount_shows_the_disks_and_keeps_a_prune_away(backups, tmp_path):
+    (tmp_path / "mount").mkdir()
+    with program.mount(backups.store, PASSWORD, tmp_path / "mount") as snapshots:
+        content = (snapshots / backups.first / DISK).read_bytes()
+        with pytest.raises(HostError, match="in use"):
+            program.prune(backups.store, PASSWORD)
+        with pytest.raises(AssertionError, match="repository is already locked by PID"):
+            restic(backups.store, "prune")
+    assert hashlib.sha256(content).hexdigest() == backups.checksums[backups.first]
+    assert not os.listdir(tmp_path / "mount")
+    assert not backups.store.list("locks")
+
+
+def test_backups_continue_after_a_prune_has_rewritten_packs(backups):
+    assert backups.is_restorable(backups.second)
+    backups.repository.forget([backups.first])
+    for kind in ("index", "snapshots", "locks", "data"):
+        backups.store.save(kind, "a" * 64, b"cut off")
+    program.prune(backups.store, PASSWORD)
+    assert not backups.first_pack.exists()
+
+    backups.disk.write(5 * MIB, b"new")
+    third = backups.add(backups.second)
+    assert (backups.summary.is_incremental, backups.summary.read_bytes) == (True, MIB)
+    assert backups.is_restorable(backups.second)
+    assert backups.is_restorable(third)
+    assert program.check(backups.store, PASSWORD) is None
+
+
+@pytest.mark.parametrize("damage", ["changed", "cut off", "deleted"])
+def test_damage_is_found_and_the_next_backup_is_intact(backups, damage):
+    if damage == "changed":
+        change_byte(backups.second_pack, MIB // 2)
+    elif damage == "cut off":
+        os.truncate(backups.second_pack, 3 * MIB)
+    else:
+        backups.second_pack.unlink()
+
+    assert backups.verify() == [backups.second]
+    assert backups.is_restorable(backups.first)
+    assert backups.is_restorable(backups.add(backups.second))
+    assert not backups.summary.is_incremental
+    assert backups.is_restorable(backups.second)
+    assert program.check(backups.store, PASSWORD) is None
+
+
+@pytest.mark.parametrize("damage", ["index changed", "index deleted", "header changed"])
+def test_a_repair_restores_what_has_a_substitute(backups, damage):
+    if damage == "index changed":
+        change_byte(files_of(backups.path, "index")[0], 50)
+    elif damage == "index deleted":
+        files_of(backups.path, "index")[0].unlink()
+    else:
+        change_byte(backups.first_pack, -10)
+
+    assert backups.verify() == []
+    assert backups.is_restorable(backups.first)
+    assert program.check(backups.store, PASSWORD) is None
+
+
+def test_a_damaged_tree_costs_one_backup(backups):
+    change_byte(backups.first_tree, 20)
+    assert backups.verify() == [backups.first]
+    assert backups.is_restorable(backups.second)
+
+
+def test_exactly_one_quarter_finds_a_broken_pack(backups):
+    change_byte(backups.second_pack, 100)
+    found = [verification.examine(backups.store, PASSWORD, [], (part, 4)).broken_packs for part in (1, 2, 3, 4)]
+    assert sorted(found) == [[], [], [], [backups.second_pack.name]]
+
+
+def test_a_missing_program_is_refused_with_its_package(backups, monkeypatch):
+    monkeypatch.setenv("PATH", "/nonexistent")
+    with pytest.raises(HostError) as refusal:
+        program.check(backups.store, PASSWORD)
+    assert (refusal.value.code, refusal.value.hint) == ("program-missing", "dnf install restic")

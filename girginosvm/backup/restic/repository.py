@@ -16,7 +16,7 @@ from girginosvm.backup.restic.files import Documents, is_broken
 from girginosvm.backup.restic.index import Index, load_index
 from girginosvm.backup.restic.keys import open_repository, prepare_repository
 from girginosvm.backup.restic.reader import BlobReader, StoredDisk, Write
-from girginosvm.backup.restic.threads import OnProgress, Progress, for_each
+from girginosvm.backup.restic.threads import OnProgress, Progress, for_each, reuse_freed_memory
 from girginosvm.backup.restic.trees import ChunkList, SnapshotFile, SnapshotTotals, encode_tree
 from girginosvm.core.backup.destinations import FileKind, FileMissing, Store
 from girginosvm.core.backup.disks import DiskSource
@@ -54,6 +54,7 @@ class Repository:
     @staticmethod
     def open(store: Store, password: str, *, create: bool = False, lock_wait_s: float = locks.WAIT_S) -> Repository:
         """Raises ``repository-key-wrong``, or ``backup-damaged`` if there is no repository and none is created."""
+        reuse_freed_memory()
         key = (prepare_repository if create else open_repository)(store, password)
         return Repository(Documents(store, key), lock_wait_s)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 import threading
 from collections.abc import Callable, Iterable
@@ -13,6 +14,18 @@ OnProgress: TypeAlias = Callable[[int, int], None]  # gets the bytes that are do
 
 # Up to four threads compute, while two wait for the destination. Each holds up to one pack in memory.
 THREADS: Final = min(len(os.sched_getaffinity(0)), 4) + 2
+
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8  # mallopt(3)
+
+
+def reuse_freed_memory() -> None:
+    """Let all threads of the process share one heap, which keeps freed chunks and packs for the next ones.
+
+    By default glibc returns them to the kernel, and the page faults cost a fifth of a backup's processor time.
+    """
+    libc = ctypes.CDLL(None)
+    for option, value in ((_M_ARENA_MAX, 1), (_M_MMAP_THRESHOLD, 32 << 20), (_M_TRIM_THRESHOLD, 128 << 20)):
+        libc.mallopt(option, value)
 
 
 def for_each(items: Iterable[T], work: Callable[[T], None]) -> None:

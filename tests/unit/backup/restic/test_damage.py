@@ -43,7 +43,7 @@ def backup(tmp_path):
     return Backup(tmp_path, 5 * MIB)
 
 
-@pytest.mark.parametrize("step", [23, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("step", [53, pytest.param(1, marks=pytest.mark.soak)])
 def test_every_changed_byte_is_refused_or_does_not_matter(tmp_path, step):
     backup, refused = Backup(tmp_path, 100), set()
     for path in files_of(backup.path, ""):

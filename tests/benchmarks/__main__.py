@@ -28,6 +28,7 @@ from tests.benchmarks import (
     result_table,
     single_node_commits,
     startup,
+    vm_backup,
     vm_boot,
     vm_changes,
     vm_login,
@@ -57,6 +58,7 @@ BENCHMARKS = {
     "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
+    "backup": "backup and restore of a disk, beside restic and borg",
 }
 
 
@@ -98,6 +100,7 @@ def main() -> int:
             ("failover", failover),
             ("warm", warm_standby),
             ("firewall", firewall),
+            ("backup", vm_backup),
         ):
             if name in selected:
                 module.measure()

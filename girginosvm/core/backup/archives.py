@@ -1,0 +1,143 @@
+"""The archive of a center: its description, its names and places, and the jobs that handle it (ADR 0045)."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.backup.destinations import DestinationSpec
+from girginosvm.core.backup.jobs import Job
+
+ARCHIVE_FORMAT: Final = 1
+NAME_PATTERN: Final = r"^center-[0-9]{4}-[0-9]{2}-[0-9]{2}(-[0-9]{6}-[0-9a-f]{4})?\.tar\.zst\Z"
+
+
+class ArchiveManifest(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of ``manifest.json``. ``node``: the name of its author. ``key``: the ID of its recovery key."""
+
+    format: int = ARCHIVE_FORMAT
+    cluster: str
+    node: str
+    created_at_ms: int
+    release: str
+    level: int
+    log_index: int
+    key: str
+    daily: bool
+
+
+class NodeFiles(msgspec.Struct, frozen=True):
+    """What an archive has besides the database. ``settings`` is empty if the node had no such file."""
+
+    cluster_keys: bytes
+    ca_certificate: bytes
+    ca_key: bytes
+    settings: bytes
+
+    def __repr__(self) -> str:
+        return "NodeFiles(...)"
+
+
+class StoredArchive(msgspec.Struct, frozen=True):
+    """A file on a destination. ``cluster`` is the name of its directory."""
+
+    cluster: str
+    name: str
+    size_bytes: int
+
+
+def is_archive_name(name: str) -> bool:
+    """Return whether a file name is one that girginosvm gives to archives."""
+    return re.search(NAME_PATTERN, name) is not None
+
+
+def archive_name(at_ms: int, unique_id: str = "") -> str:
+    """Return the name of a daily archive, or with a UUID one that no other archive has. The time is UTC."""
+    time = datetime.fromtimestamp(at_ms // 1000, UTC)
+    return f"center-{time:%Y-%m-%d}" + (f"-{time:%H%M%S}-{unique_id[-4:]}" if unique_id else "") + ".tar.zst"
+
+
+def local_directory(root: str) -> Path:
+    """Return the directory with a node's own archives."""
+    return Path(root, "var/backups")
+
+
+def partial_file(root: str, scratch: str) -> Path:
+    """Return the file that the job with this scratch directory writes, and renames when it is complete."""
+    return local_directory(root) / f".girginosvm-{Path(scratch).name}"
+
+
+def destination_directory(cluster: str) -> str:
+    """Return the directory of a cluster's archives below a destination."""
+    return f"{cluster}/center"
+
+
+class WrittenArchive(msgspec.Struct, frozen=True):
+    """An archive that was read back."""
+
+    manifest: ArchiveManifest
+    size_bytes: int
+
+
+class WriteArchive(Job[WrittenArchive], frozen=True, kw_only=True):
+    """Back up the node below ``root``, and read the archive back. Without a destination it stays on the node."""
+
+    function = "center.write"
+    root: str
+    scratch: str
+    name: str
+    cluster: str
+    node: str
+    created_at_ms: int
+    daily: bool
+    key: str
+    destination: DestinationSpec | None = None
+
+
+class OpenedArchive(msgspec.Struct, frozen=True):
+    """The content of an archive, without its database."""
+
+    manifest: ArchiveManifest
+    files: NodeFiles
+
+
+class OpenArchive(Job[OpenedArchive], frozen=True, kw_only=True):
+    """Decrypt an archive with one of the keys, and write its database to the new file ``database``."""
+
+    function = "center.unpack"
+    has_low_priority = False
+    path: str
+    keys: tuple[str, ...]
+    database: str
+
+
+class ListArchives(Job[list[StoredArchive]], frozen=True, kw_only=True):
+    """Find the archives of all clusters on a destination."""
+
+    function = "center.find"
+    has_low_priority = False
+    destination: DestinationSpec
+
+
+class DownloadArchive(Job[int], frozen=True, kw_only=True):
+    """Copy an archive into the directory of the node below ``root``. The result is its size."""
+
+    function = "center.download"
+    has_low_priority = False
+    root: str
+    scratch: str
+    destination: DestinationSpec
+    archive: StoredArchive
+
+
+class DeleteArchive(Job[None], frozen=True, kw_only=True):
+    """Delete an archive on a destination, if it exists."""
+
+    function = "center.delete"
+    destination: DestinationSpec
+    cluster: str
+    name: str

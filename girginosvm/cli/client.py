@@ -21,7 +21,7 @@ from girginosvm.core.parsing import text
 
 _DEFAULT_PORT: Final = 1996
 _MAX_TRIES: Final = 4
-_REQUEST_TIMEOUT_S: Final = 60.0
+REQUEST_TIMEOUT_S: Final = 60.0
 _UPLOAD_TIMEOUT_S: Final = 3600.0
 # While the first request with the same key still runs, its result is requested this often.
 _MAX_IN_FLIGHT_POLLS: Final = 30
@@ -72,7 +72,7 @@ class Client:
         token: str = "",
         ca: str = "",
         own_ca: str = "",
-        timeout_s: float = _REQUEST_TIMEOUT_S,
+        timeout_s: float = REQUEST_TIMEOUT_S,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._socket_path = socket_path

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import IO, Final
 
 from girginosvm.cli import commands, local, remote, table_additions
-from girginosvm.cli.client import Client
+from girginosvm.cli.client import REQUEST_TIMEOUT_S, Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import CliCommand, Invocation
 from girginosvm.cli.display import output
@@ -29,6 +29,9 @@ from girginosvm.core.system.root import resolve_root
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
 _MAX_RESTORED_VMS: Final = 100_000
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
+# The agent answers these commands after it has read a whole archive.
+_TRANSFERS: Final = ("restore", "backup download")
+_TRANSFER_TIMEOUT_S: Final = 3600.0
 
 
 class CommandLine:
@@ -75,7 +78,7 @@ class CommandLine:
         if command["kind"] == "local":
             return self._run_local(invocation)
         try:
-            return self._run_remote(invocation, self._create_client(invocation.options))
+            return self._run_remote(invocation, self._create_client(invocation.options, command["name"]))
         except CliError as error:
             if command["name"] == "doctor" and error.code in _OFFLINE_CODES and not self._is_remote(invocation):
                 return self._run_offline_doctor(invocation, error.detail)
@@ -251,7 +254,7 @@ class CommandLine:
             options._url or options._socket or environment.get("GIRGINOSVM_API") or environment.get("GIRGINOSVM_SOCKET")
         )
 
-    def _create_client(self, options: argparse.Namespace) -> Client:
+    def _create_client(self, options: argparse.Namespace, command: str = "") -> Client:
         environment = self._environment
         if options._token_file:
             token = secret_input.read_line(options._token_file, "--token-file")
@@ -267,6 +270,7 @@ class CommandLine:
             token=token,
             ca=options._ca or environment.get("GIRGINOSVM_API_CA", ""),
             own_ca=os.path.join(root, "var/lib/girginosvm/pki/ca.crt"),
+            timeout_s=_TRANSFER_TIMEOUT_S if command in _TRANSFERS else REQUEST_TIMEOUT_S,
         )
 
 

@@ -74,7 +74,12 @@ def _fetch_newest(client: Client, path: str, query: dict[str, Any], max_rows: in
 def execute(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry out a command that changes something, wait until it is done, and return the exit code."""
     command, options = invocation.command, invocation.options
-    if command.get("destructive"):
+    if command["name"] == "restore":
+        from girginosvm.cli import restore  # rarely needed
+
+        if not restore.prepare(invocation, client, console):
+            return 0
+    elif command.get("destructive"):
         if options._dry_run:
             return confirmation.dry_run([invocation], client, console)
         confirmation.confirm([invocation], client, console)

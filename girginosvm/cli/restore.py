@@ -40,7 +40,9 @@ def _ask(invocation: Invocation, client: Client, console: Console) -> None:
         raise CliError("Unsafe", code, detail)
     if not confirmation.can_ask(console):
         hint = "use --yes to confirm, or --dry-run to see the effect"
-        raise CliError("Unsafe", "confirm-missing", "restore needs confirmation, but stdin is not a terminal", hint=hint)
+        raise CliError(
+            "Unsafe", "confirm-missing", "restore needs confirmation, but stdin is not a terminal", hint=hint
+        )
     output.write(preview, "table", console.stderr)
     console.stderr.write(
         "\nThese users and tokens will work again, with the passwords of that time.\n"

@@ -82,6 +82,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # `retention set` changes it for all nodes.
     event_days: Days = 400
     operation_days: Days = 90
+    # The number of daily backups of the center that a voting node keeps; 0: it makes none. After its start, it makes
+    # none for so many seconds.
+    center_backup_keep: Annotated[int, msgspec.Meta(ge=0, le=365)] = 14
+    center_backup_delay: Annotated[int, msgspec.Meta(ge=0, le=86_400)] = 1800
     # High availability. A value that is changed on one node becomes the cluster's (``features/ha/policy.py``).
     ha_vm_live: bool = False
     stale_after: Annotated[int, msgspec.Meta(ge=10, le=3600)] = 20
@@ -128,7 +132,14 @@ _CARD_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{0,15}")
 # An empty variable is mostly an accident. For these it must not replace the file's value by "all" or "any".
 _NOT_RESET_BY_VARIABLE: Final = ("bind", "libvirt_uri")
 _SIZE_SUFFIXES: Final = ("_mb", "_mib", "_bytes")
-_DURATIONS: Final = ("stale_after", "ha_flap_cooldown", "shutdown_timeout", "shutdown_migration_timeout")  # in seconds
+# These are in seconds.
+_DURATIONS: Final = (
+    "stale_after",
+    "ha_flap_cooldown",
+    "shutdown_timeout",
+    "shutdown_migration_timeout",
+    "center_backup_delay",
+)
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
 
 

@@ -56,6 +56,7 @@ FEATURES: Final = (
     "expected_vm",
     "cluster_restore",
     "vm_restore",
+    "center_backup",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

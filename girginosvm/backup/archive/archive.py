@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import IO, Final
 
 import msgspec
-import pyrage
+import pyrage  # type: ignore[import-untyped]
 
 from girginosvm.backup.archive.tar_zst import FormatError, MemberReader, write_members
 from girginosvm.core.backup.archives import ARCHIVE_FORMAT, ArchiveManifest, NodeFiles

@@ -10,6 +10,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm top": ("name", "node", "cpu_percent", "memory_bytes", *(f"{name}_bytes_s" for name in _RATES)),
     "vm snapshot list": ("name", "created_at", "consistency", "reserved_bytes", "note"),
     "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result", "created_by"),
+    "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
     "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),
     "node numa": ("node", "numa_node", "cpus", "free_cpus", "free_memory_mb", "free_huge_pages", "disk_io"),
     "cpu-model list": ("name", "level", "on_all_nodes", "missing_on", "default"),

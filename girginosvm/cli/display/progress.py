@@ -208,6 +208,8 @@ def membership_progress(command: str, answer: dict[str, Any], membership: dict[s
             return _leave_progress(answer, membership)
         case "cluster recover" if answer.get("done"):
             return _recovery_progress(answer, membership)
+        case "restore" if answer.get("done"):
+            return _restore_progress(answer, membership)
         case _:
             return None
 
@@ -250,6 +252,16 @@ def _recovery_progress(answer: dict[str, Any], membership: dict[str, Any]) -> Me
         True,
         f"{membership['node']} is now a cluster of one and accepts changes. To remove the lost nodes ({lost}) and "
         "their VMs: girginosvm membership remove NODE --lost. To add a host: girginosvm membership token create",
+    )
+
+
+def _restore_progress(answer: dict[str, Any], membership: dict[str, Any]) -> MembershipProgress:
+    if not _join_progress(answer, membership).done:
+        return MembershipProgress(False, "girginosvm restarts on this node with the backup; VMs are not affected")
+    return MembershipProgress(
+        True,
+        f"{membership['node']} is now the only node of the restored cluster. Let the other hosts join it, then check "
+        "the VMs: girginosvm cluster restored",
     )
 
 

@@ -29,6 +29,7 @@ from girginosvm.daemon.api.uploads import ImageUploads
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.daemon.cluster.recover import RecoveryService
+from girginosvm.daemon.cluster.restore import RestoreService
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
@@ -132,6 +133,7 @@ def build_components(
         ),
         _build_health_check(base, membership, bootstrap),
         _build_installation(base, membership, propose),
+        RestoreService(context, membership, gate, base.random_source, restart),
     )
     backend = ApiBackend(
         executor,

@@ -31,10 +31,12 @@ from girginosvm.daemon.api.uploads import ImageUploads
 from girginosvm.daemon.cluster import service as membership
 from girginosvm.daemon.cluster.join_token import hash_token
 from girginosvm.daemon.cluster.recover import RecoveryService
+from girginosvm.daemon.cluster.restore import RestoreService
 from girginosvm.daemon.diagnostics import doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation import service as installation
 from girginosvm.features.center.commands import PromoteCenter
+from girginosvm.features.center_backup.requests import RestoreCenter
 from girginosvm.features.cluster.commands import RecoverCluster
 from girginosvm.features.console.requests import CreateConsoleTicket
 from girginosvm.features.context import NodeContext
@@ -66,6 +68,7 @@ class Services(NamedTuple):
     doctor: doctor.Doctor
     health: HealthCheck
     installation: installation.InstallationService
+    restore: RestoreService
 
 
 def request_handlers(services: Services, context: NodeContext) -> dict[type[AgentRequest], Handler]:
@@ -88,6 +91,7 @@ def request_handlers(services: Services, context: NodeContext) -> dict[type[Agen
         **dict.fromkeys(doctor.REQUESTS, _without_key(services.doctor.handle)),
         **dict.fromkeys(installation.REQUESTS, services.installation.handle),
         RecoverCluster: _without_key(services.recovery.handle),
+        RestoreCenter: _without_key(services.restore.handle),
         ShowHealth: _without_key(show_health),
         ListMirrorImages: _without_key(show_mirror),
     }

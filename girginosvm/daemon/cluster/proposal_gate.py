@@ -19,6 +19,11 @@ class ProposalGate:
         self._idle = asyncio.Event()
         self._idle.set()
 
+    @property
+    def is_open(self) -> bool:
+        """Whether commands may pass."""
+        return self._is_open
+
     async def propose(self, command: bytes) -> bytes:
         """Propose a command. Raises Unavailable ``joining`` while the gate is closed."""
         if not self._is_open:

@@ -97,7 +97,9 @@ def write_state(
     database.rename(staging / "db" / "state.db")
     for name, data in sorted(files.items()):
         write_file(staging / name, data)
-    with contextlib.closing(Journal(DirectoryDisk(staging / "raft" / "journal"), segment_bytes=segment_bytes)) as journal:
+    with contextlib.closing(
+        Journal(DirectoryDisk(staging / "raft" / "journal"), segment_bytes=segment_bytes)
+    ) as journal:
         journal.reset_after(EntryId(position.index, position.term))
         journal.save_hard_state(HardState(position.term + TERM_GAP, ""))
         journal.flush()

@@ -1,4 +1,4 @@
-"""Replace this node's state directories when it joins or leaves a cluster, crash-safe.
+"""Replace this node's state directories when it joins, leaves or restores a cluster, crash-safe.
 
 ``stage`` writes the new state below ``join/``, and ``join/ready`` as the last file. From then on the node has joined:
 ``complete_swap`` moves the old directories into an archive and the new ones into their place. It runs at each start of
@@ -77,7 +77,7 @@ def stage(home: Path, files: Mapping[str, bytes], *, archive: str) -> None:
         for name, data in sorted(files.items()):
             write_file(directory / name, data)
 
-    _stage(home, write_files, archive)
+    stage_content(home, write_files, archive)
 
 
 def stage_rollback(home: Path, previous_archive: str, *, archive: str) -> None:
@@ -91,10 +91,11 @@ def stage_rollback(home: Path, previous_archive: str, *, archive: str) -> None:
                     fsync_path(Path(parent, file))
                 fsync_path(Path(parent))
 
-    _stage(home, copy_archive, archive)
+    stage_content(home, copy_archive, archive)
 
 
-def _stage(home: Path, write_content: Callable[[Path], None], archive: str) -> None:
+def stage_content(home: Path, write_content: Callable[[Path], None], archive: str) -> None:
+    """As ``stage``, with a function that writes and flushes the files below the directory that it gets."""
     try:
         with _lock:
             _write_staging_directory(home, write_content, archive)

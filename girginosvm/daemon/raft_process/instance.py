@@ -17,7 +17,7 @@ from girginosvm.core.system import start_failure
 from girginosvm.daemon import service_manager
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.identity import NodeIdentity
-from girginosvm.daemon.raft_process import recovery
+from girginosvm.daemon.raft_process import recovery, restore
 from girginosvm.daemon.raft_process.leadership import LeadershipMonitor
 from girginosvm.daemon.raft_process.upgrade import UpgradeManager
 from girginosvm.features.registry import REGISTRY
@@ -108,6 +108,7 @@ class RaftInstance:
         is_single = isinstance(self.raft, SingleNode)
         if is_single:
             await self._record_recovery()
+            await self._complete_restore()
             await self._upgrade.run_before_start()
         server, tasks = await self._serve(on_restart)
         start_failure.clear(self._config.runtime_path(), "raft")
@@ -181,6 +182,17 @@ class RaftInstance:
                 log_time_ms=self._state_machine.last_timestamp_ms(),
             )
             self._log.warning("raft.recovered", without=[member.name for member in self._recovery.lost_members])
+
+    async def _complete_restore(self) -> None:
+        """After a restore, take the VMs and the old members out of the database, before the agent can read it."""
+        plan = restore.load_plan(self._directory)
+        if plan is not None:
+            await self._upgrade.update_schema()
+            level = self._state_machine.active_level
+            await restore.complete_restore(
+                self._directory, plan, self.raft.propose, self._upgrade.new_request_id, level=level
+            )
+            self._log.warning("raft.restored", backup=plan.entry.backup)
 
     # Opening the files
 

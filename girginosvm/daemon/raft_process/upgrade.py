@@ -64,7 +64,7 @@ class UpgradeManager:
 
     async def run_before_start(self) -> None:
         """Update the schema and raise the feature level. Only a failed step of the active level is an error."""
-        await self._update_schema()
+        await self.update_schema()
         await self._attempt(self._report)
         await self._attempt(self._raise_level)
 
@@ -89,7 +89,7 @@ class UpgradeManager:
         if leader_for_ms is None:
             return
         if self._leadership is not None and self._schema_term != self._leadership[0]:
-            await self._attempt(self._update_schema)
+            await self._attempt(self.update_schema)
         if leader_for_ms < _LEADER_SETTLE_MS or now_ms < self._next_raise_ms:
             return
         is_behind = self._state_machine.active_level < self._state_machine.supported_level
@@ -127,10 +127,10 @@ class UpgradeManager:
             self._log.info("level.waits", feature_level=self._state_machine.active_level, reason=reason)
         self._wait_reason = reason
 
-    async def _update_schema(self) -> None:
+    async def update_schema(self) -> None:
         """Update the schema to what this release has at the active level, once all earlier entries are applied."""
         await self._raft.read_barrier()
-        command = await asyncio.to_thread(self._state_machine.schema_command, self._request_id(), self._member)
+        command = await asyncio.to_thread(self._state_machine.schema_command, self.new_request_id(), self._member)
         if command is not None:
             outcome = codec.decode_outcome(await self._raft.propose(command))
             self._log.info("schema.migrated", index=outcome.index, steps=msgspec.msgpack.decode(outcome.value))
@@ -187,7 +187,7 @@ class UpgradeManager:
         versioned = feature_levels.encode_for_level(command, self._state_machine.active_level)
         data = codec.encode_node_command(
             self._member,
-            self._request_id(),
+            self.new_request_id(),
             type(command).action.name,
             versioned.body,
             version=versioned.version,
@@ -197,5 +197,6 @@ class UpgradeManager:
         if outcome.problem is not None:
             raise problem_from_body(outcome.problem)
 
-    def _request_id(self) -> str:
+    def new_request_id(self) -> str:
+        """Return the ID for a command that this process proposes."""
         return new_request_id(self._clock, self._random_source, not_before_ms=self._state_machine.last_timestamp_ms())

@@ -19,7 +19,9 @@ BackupName = Annotated[str, field("Name of the archive, as `backup list` shows i
 def backup_missing(name: str) -> NotFound:
     """Return the error for an archive that is not where a request looks for it."""
     return NotFound(
-        "backup-missing", phrase("there is no backup of the center named {name}", name=name), hint="girginosvm backup list"
+        "backup-missing",
+        phrase("there is no backup of the center named {name}", name=name),
+        hint="girginosvm backup list",
     )
 
 
@@ -66,7 +68,9 @@ class RemoveCenterBackup(Command, frozen=True, kw_only=True):
     destination: Annotated[
         str, field("Delete the archive on this destination.", resource="destination", max_length=63)
     ] = ""
-    node: Annotated[str, field("Delete the archive in /var/backups of this node.", resource="member", max_length=63)] = ""
+    node: Annotated[
+        str, field("Delete the archive in /var/backups of this node.", resource="member", max_length=63)
+    ] = ""
 
     def apply(self, tx: Tx) -> CenterBackupWork:
         if is_paused(tx):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.backup import archives
@@ -132,7 +132,7 @@ def _local_path(context: NodeContext, name: str) -> str:
     return str(archives.local_directory(context.settings.root) / name)
 
 
-HANDLERS: Final = {
+HANDLERS: Final[dict[type, Any]] = {
     requests.ListCenterBackups: list_backups,
     requests.ShowCenterBackup: show_backup,
     requests.DownloadCenterBackup: download_backup,

@@ -59,7 +59,9 @@ async def scratch_directory(settings: Settings) -> AsyncIterator[Path]:
         settings.path(_SCRATCH).mkdir(mode=0o700, exist_ok=True)
         directory = Path(tempfile.mkdtemp(prefix=f"{os.getpid()}-", dir=settings.path(_SCRATCH)))
     except OSError as error:
-        raise disk_error("archive-failed", phrase("cannot write {home}", home=settings.path(_SCRATCH)), error) from error
+        raise disk_error(
+            "archive-failed", phrase("cannot write {home}", home=settings.path(_SCRATCH)), error
+        ) from error
     try:
         yield directory
     finally:

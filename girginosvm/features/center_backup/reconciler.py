@@ -9,12 +9,12 @@ from typing import Final, Literal
 from girginosvm.core.backup.archives import DeleteArchive
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem
 from girginosvm.core.failpoints import failpoint
-from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup_destination.service import load_destination
 from girginosvm.features.center_backup import local_files
 from girginosvm.features.center_backup.daily import FIRST_LEVEL
 from girginosvm.features.center_backup.records import StoredBackup, select_backups
 from girginosvm.features.center_backup.reports import (
+    MAX_PROBLEM_LENGTH,
     MAX_REPORTED,
     ArchiveFacts,
     ReportCenterBackup,
@@ -24,7 +24,6 @@ from girginosvm.features.center_backup.writing import write_archive
 from girginosvm.features.context import NodeContext
 from girginosvm.features.work_queue import WorkQueue
 
-_MAX_DETAIL_LENGTH: Final = 1000
 _FILES: Final = "files"  # the subject of the report about the directory
 
 
@@ -47,7 +46,9 @@ class CenterBackupReconciler:
             await asyncio.to_thread(local_files.remove_leftovers, context.settings)
             self._is_first_pass = False
         active = queue.active()  # before the read: a task that ends meanwhile has changed its row
-        rows, level = await context.read(lambda reader: (select_backups(reader, "node = ?", context.node), reader.level))
+        rows, level = await context.read(
+            lambda reader: (select_backups(reader, "node = ?", context.node), reader.level)
+        )
         for backup in self._writing - {row.id for row in rows if row.state == "running"}:
             queue.cancel(backup)
         for row in rows:
@@ -62,7 +63,9 @@ class CenterBackupReconciler:
         context = self._context
         found = (await asyncio.to_thread(local_files.list_archives, context.settings.root))[:MAX_REPORTED]
         if {(file.name, file.size_bytes) for file in found} != {(row.name, row.size_bytes) for row in rows}:
-            queue.keep_running(_FILES, partial(self._report, ReportLocalArchives(node=context.node, archives=tuple(found))))
+            queue.keep_running(
+                _FILES, partial(self._report, ReportLocalArchives(node=context.node, archives=tuple(found)))
+            )
 
     async def _work_on(self, row: StoredBackup) -> None:
         state: Literal["running", "deleting"] = "running" if row.state == "running" else "deleting"
@@ -76,8 +79,8 @@ class CenterBackupReconciler:
         except (NoQuorum, OutcomeUnknown):
             raise
         except Problem as problem:
-            message = problem.reported_message or phrase("{why}", why=problem.detail[:_MAX_DETAIL_LENGTH])
-            await self._report(report(code=problem.code, problem=message))
+            detail = problem.detail[:MAX_PROBLEM_LENGTH]
+            await self._report(report(code=problem.code, problem=detail, problem_message=problem.reported_message))
         else:
             failpoint("center-backup.report:before")
             await self._report(report(archive=archive))

@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.center_backup import service
 from girginosvm.features.center_backup.records import StoredBackup, select_backups
 from girginosvm.features.membership.service import forget_credentials
@@ -15,6 +16,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.state.tx import Tx
 
 Answer = dict[str, bool]
+MAX_PROBLEM_LENGTH: Final = 1000
 MAX_REPORTED: Final = 1000
 
 
@@ -52,7 +54,8 @@ class ReportCenterBackup(Command, frozen=True, kw_only=True):
     state: Annotated[Literal["running", "deleting"], field("The state that the node has worked on.")]
     archive: Annotated[ArchiveFacts | None, field("What was written.")] = None
     code: Annotated[str, field("Code of the error.", max_length=64)] = ""
-    problem: Annotated[Message | None, field("The error.")] = None
+    problem: Annotated[str, field("Description of the error.", max_length=MAX_PROBLEM_LENGTH)] = ""
+    problem_message: Annotated[Message | None, field("Code and values of the error.")] = None
 
     def apply(self, tx: Tx) -> Answer:
         backup = next(iter(select_backups(tx, "id = ? AND state = ?", self.backup, self.state)), None)
@@ -60,10 +63,11 @@ class ReportCenterBackup(Command, frozen=True, kw_only=True):
             return {"recorded": False}
         require_own_node(tx, backup.node)
         generation = service.CREATION if self.state == "running" else service.DELETION
-        reason = self.problem.text if self.problem else ""
-        operations.finish(tx, backup.id, generation, code=self.code, problem=reason, problem_message=self.problem)
-        if self.problem is not None:
-            self._record_failure(tx, backup, self.problem)
+        operations.finish(
+            tx, backup.id, generation, code=self.code, problem=self.problem, problem_message=self.problem_message
+        )
+        if self.code:
+            self._record_failure(tx, backup)
         elif self.archive is not None:
             _store_facts(tx, backup.id, self.archive)
             tx.event("backup.created", service.RESOURCE, backup.id, event_text("backup.created", name=backup.name))
@@ -73,12 +77,17 @@ class ReportCenterBackup(Command, frozen=True, kw_only=True):
             tx.event("backup.deleted", service.RESOURCE, backup.id, event_text("backup.deleted", name=backup.name))
         return {"recorded": True}
 
-    def _record_failure(self, tx: Tx, backup: StoredBackup, problem: Message) -> None:
+    def _record_failure(self, tx: Tx, backup: StoredBackup) -> None:
         # Only an archive that was complete stays in the list.
         tx.execute("DELETE FROM center_backup WHERE id = ? AND size_bytes = 0", (backup.id,))
         tx.execute("UPDATE center_backup SET state = 'ready' WHERE id = ?", (backup.id,))
         kind = "backup.failed" if self.state == "running" else "backup.not-deleted"
-        tx.event(kind, service.RESOURCE, backup.id, event_text(kind, name=backup.name, why=[problem]))
+        tx.event(
+            kind,
+            service.RESOURCE,
+            backup.id,
+            event_text(kind, name=backup.name, why=as_value(self.problem, self.problem_message)),
+        )
 
 
 @action(

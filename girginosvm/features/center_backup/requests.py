@@ -82,7 +82,11 @@ class RestoreCenter(AgentRequest, frozen=True, kw_only=True):
     file: Annotated[str, field("The archive on this host.", min_length=1, max_length=4096)]
     key: Annotated[
         str,
-        field("File with the recovery key; - is standard input. Default: the keys that this node has.", file="key-file", max_length=65_536),
+        field(
+            "File with the recovery key; - is standard input. Default: the keys that this node has.",
+            file="key-file",
+            max_length=65_536,
+        ),
     ] = ""
     replace_cluster: Annotated[bool, field("Restore although a cluster with a quorum is running.")] = False
     confirm: Annotated[bool, field("Confirm the restore. Without it, the node only shows what it would do.")] = False

@@ -213,6 +213,12 @@ def revoke_tokens_of(tx: Tx, creator: str) -> None:
     )
 
 
+def forget_credentials(tx: Tx) -> None:
+    """Revoke all join tokens and delete all CAs. The CA of the only member then becomes that of the cluster."""
+    tx.execute("UPDATE join_token SET revoked_at_ms = ? WHERE revoked_at_ms IS NULL", (tx.log_time_ms,))
+    tx.execute("DELETE FROM ca")
+
+
 def is_called(tx: Tx, name: str) -> bool:
     """Return whether a member has this name."""
     return tx.one("SELECT 1 FROM member WHERE name = ?", (name,)) is not None

@@ -118,6 +118,8 @@ class Holding(msgspec.Struct, frozen=True):
     move: Follow | Delete | Call | Keep | None = None
     # Ends the work that the rows stand for, when the VM is powered off or deleted by force.
     power_off: Call | None = None
+    # ``give_way(tx, vm, kind)`` ends work that must not delay a request to start, stop, delete or move the VM.
+    give_way: Callable[[Any, str, str], object] | None = None
     # After a restore of the center, the rules for ``vm`` and ``node`` apply to all VMs and nodes. This one replaces
     # them: ``Delete`` takes all rows or those of its ``where``, ``Call`` gets an empty ID, and the rows that ``Keep``
     # has for a node are settings, which its host gets back when it joins.

@@ -40,6 +40,10 @@ async def _always() -> bool:
     return True
 
 
+async def _nothing_to_release(vm: str) -> None:
+    pass
+
+
 async def _no_silence(node: str) -> int:
     return 0
 
@@ -118,6 +122,9 @@ class NodeContext:
         self.selftest_lock = asyncio.Lock()
         self.selftest_filters: tuple[InterfaceFilter, ...] = ()
         self.warm_standbys = WarmStandbyState()
+        # Ends a backup that reads the disks of a VM, and waits for that. The log cancels it before the disks are
+        # changed, moved or deleted, but this node may still be ending it then. ``vm_backup`` sets this.
+        self.release_disks: Callable[[str], Awaitable[None]] = _nothing_to_release
 
     def image_path(self, name: str) -> Path:
         """The path of a file in the image directory."""

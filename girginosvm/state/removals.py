@@ -72,6 +72,13 @@ def interrupt_work(tx: Tx, vm: str) -> None:
             holding.power_off.function(tx, vm)
 
 
+def make_way(tx: Tx, vm: str, kind: str) -> None:
+    """End the work of other features that would delay a request to start, stop, delete or move a VM."""
+    for holding in tx.holdings:
+        if holding.give_way is not None and tx.has_table(holding.table):
+            holding.give_way(tx, vm, kind)
+
+
 def applies(db: Reader | Tx, table: str, level: int) -> bool:
     """Whether the cluster has reached the level of a rule, and the one that creates its table."""
     return db.level >= level and db.has_table(table)

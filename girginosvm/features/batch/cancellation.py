@@ -10,6 +10,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.commands import CancelMigration
 from girginosvm.features.operation.records import Operation, find_operation
 from girginosvm.features.vm import tasks
+from girginosvm.features.vm_backup import runs as backup_runs
 from girginosvm.state.tx import Tx
 
 _MIGRATIONS: Final = frozenset({"vm.migrate", "vm.move-disks", "vm.replicate", "vm.unreplicate"})
@@ -34,9 +35,9 @@ _OTHER_COMMANDS: Final = {
     levels=(3,),
 )
 class CancelOperation(Command, frozen=True, kw_only=True):
-    """For a clone, a new disk, a rebuild, a snapshot, a migration, `ha prepare`, `ha unprepare`, and a batch of those.
-    The node stops the work and removes what it has made; the operation then fails, and the VM is as before. Work that
-    is nearly complete is finished instead."""
+    """For a clone, a new disk, a rebuild, a snapshot, a backup, a migration, `ha prepare`, `ha unprepare`, and a
+    batch of those. The node stops the work and removes what it has made; the operation then fails, and the VM is as
+    before. Work that is nearly complete is finished instead."""
 
     operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
 
@@ -73,6 +74,8 @@ def _cancel(tx: Tx, row: Operation) -> bool:
     if is_migration and tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row.subject_id,)):
         CancelMigration(vm=row.subject_id).apply(tx)
         return True
+    if row.kind == backup_runs.KIND and row.state == "running":
+        return backup_runs.cancel_by_user(tx, row.subject_id.partition("/")[0])
     return tasks.request_cancellation(tx, row.id)
 
 

@@ -35,6 +35,7 @@ class AddSshKeysTask(tasks.Task, frozen=True, kw_only=True):
     """Adds SSH keys for a user through the guest agent. Keys that the user has already are not added twice."""
 
     kind = "vm.ssh-key"
+    runs_beside_backup = True
 
     user: str
     keys: tuple[str, ...]
@@ -80,6 +81,7 @@ class SetPasswordTask(tasks.Task, frozen=True, kw_only=True):
     """Sets the password of a user through the guest agent. ``password`` is encrypted."""
 
     kind = "vm.password"
+    runs_beside_backup = True
 
     user: str
     password: str

@@ -51,6 +51,7 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
     """Gives a running VM new limits or another ISO image. The options are stored only when the VM has them."""
 
     kind = "vm.set"
+    runs_beside_backup = True
     is_cancellable = True
 
     options: VmOptions

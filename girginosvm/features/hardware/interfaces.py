@@ -30,6 +30,7 @@ class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
     """Waits until the bridge and the filter of a new interface are ready, and attaches it if the guest is running."""
 
     kind = "vm.nic-add"
+    runs_beside_backup = True
 
     mac: str
 
@@ -92,6 +93,7 @@ class DetachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
     """Detaches an interface from a running guest. Its addresses are released only when that has succeeded."""
 
     kind = "vm.nic-remove"
+    runs_beside_backup = True
 
     mac: str
 

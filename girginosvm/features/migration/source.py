@@ -97,6 +97,7 @@ class MigrationSource:
         nothing writes to the new disks before the log has completed the migration.
         """
         await wait_for_old_guest(self._context, row.vm)
+        await self._context.release_disks(row.vm)
         steps, failing = StepReporter(self._context, row), Stopwatch(self._context)
         while True:
             try:

@@ -42,6 +42,7 @@ from girginosvm.features.vm.service import (
     save_placement,
 )
 from girginosvm.features.vm.tasks import kept_power, require_no_task
+from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -389,6 +390,7 @@ def _insert_migration(
 ) -> None:
     """Insert the rows of a migration. ``pools`` has the pool of each new disk, by its number."""
     require_no_task(tx, row)
+    removals.make_way(tx, row.id, "vm.migrate")
     replicas.end_protection(tx, row.id)
     disk_bytes = _insert_disks(tx, row, target, pools, needs_space=needs_space)
     tx.insert(

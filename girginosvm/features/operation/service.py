@@ -190,12 +190,13 @@ def finish(
     code: str = "",
     problem: str = "",
     problem_message: Message | None = None,
+    is_overtaken: bool = False,
 ) -> None:
     """End the running operations of an object up to ``generation``: as failed if there is a problem code.
 
     The events of this report about the object name the requester, unless other work has overtaken the operation.
     """
-    if code != "overtaken":
+    if code != "overtaken" and not is_overtaken:
         attribute_events(tx, subject_id, generation)
     if problem_message:
         _store_problem_message(tx, problem_message, "subject_id = ? AND generation <= ?", (subject_id, generation))

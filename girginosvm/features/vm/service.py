@@ -13,6 +13,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.vm import legacy
 from girginosvm.features.vm.orphans import MovingVms, VmLocation
 from girginosvm.features.vm.records import Vm, find_vm
+from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -85,6 +86,8 @@ def request_change(tx: Tx, row: Vm, kind: str, **columns: str | int) -> Operatio
 
 def set_desired(tx: Tx, row: Vm, kind: str, *, step: Message | None = None, **columns: str | int) -> str:
     """Write the desired state as the VM's next generation. Returns the operation that waits for its node."""
+    if kind in ("vm.start", "vm.stop", "vm.destroy"):
+        removals.make_way(tx, row.id, kind)
     generation = row.generation + 1
     assignments = ", ".join(f"{name} = ?" for name in columns)
     tx.execute(f"UPDATE vm SET {assignments}, generation = ? WHERE id = ?", (*columns.values(), generation, row.id))

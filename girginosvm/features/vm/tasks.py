@@ -37,6 +37,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     operation_kind: ClassVar[str] = ""
     pauses_guest: ClassVar[bool] = False
     has_handler: ClassVar[bool] = True  # false if the task of another VM ends this one
+    runs_beside_backup: ClassVar[bool] = False  # true if it leaves the disks alone
     is_cancellable: ClassVar[bool] = False  # by a user or a power-off; the deletion of its VM ends every task
     ends_with_power_off: ClassVar[bool] = True  # false if only a user can cancel it
 
@@ -109,6 +110,12 @@ def _busy(row: Vm, kind: str) -> Unavailable:
     return Unavailable("vm-busy", detail, hint="girginosvm operation list", retry_after_s=2)
 
 
+def being_backed_up(row: Vm) -> Unavailable:
+    """Return the error for a request that has to wait until the backup of a VM has ended."""
+    hint = phrase("wait until that is done, or cancel: girginosvm vm backup cancel {name}", name=row.name)
+    return Unavailable("vm-busy", phrase("VM {name} is being backed up", name=row.name), hint=hint)
+
+
 def get_own_vm(tx: Tx, vm: str) -> Vm:
     """Return a VM whose disks and devices can be changed now: it is idle, exists on its node and was not adopted."""
     row = get_idle_vm(tx, vm)
@@ -127,7 +134,9 @@ def has_guest(tx: Tx, vm: str) -> bool:
 
 
 def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
-    """Store a task for an idle VM, and start its operation."""
+    """Store a task for an idle VM, and start its operation. Raises Unavailable ``vm-busy`` if a backup prevents it."""
+    if not task.runs_beside_backup and tx.one("SELECT 1 FROM backup_run WHERE vm = ? AND attempts > 0", (row.id,)):
+        raise being_backed_up(row)
     operation = operations.start(
         tx,
         kind=task.operation_kind or task.kind,

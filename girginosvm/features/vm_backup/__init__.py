@@ -1,30 +1,101 @@
-"""Backups of VMs: making, listing and deleting them."""
+"""Backups of VMs: making, listing, finding and deleting them."""
 
-from typing import Final
+from typing import Any, Final
 
-from girginosvm.core.holdings import LEFT_OUT, Call, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.vm_backup import records, runs, schema
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm.holdings import WAIT_HINT
+from girginosvm.features.vm_backup import commands, queries, records, reports, runs, scan_commands, schema
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.vm_backup.destination_work import DestinationReconciler  # only the agent needs them
+    from girginosvm.features.vm_backup.reconciler import BackupReconciler
+
+    return BackupReconciler(context), DestinationReconciler(context)
+
+
+_IS_USED: Final = """destination = ?1 AND (deleter <> '' OR id IN
+  (SELECT backup FROM backup_use u JOIN operation o ON o.id = u.operation WHERE o.state = 'running'))"""
+
+HOLDINGS: Final = (
+    Holding(
+        "vm_backup",
+        vm=Keep(),
+        node=Keep(),
+        destination=(
+            Block(
+                phrase("it has protected backups of these VMs"),
+                hint="girginosvm vm backup list --filter protected=true",
+                named_by="vm_name",
+                where="destination = ?1 AND protected",
+            ),
+            Block(
+                phrase("backups of these VMs are being read or deleted there"),
+                hint=WAIT_HINT,
+                named_by="vm_name",
+                where=_IS_USED,
+            ),
+            Delete(),  # the files stay, and a scan finds them again
+        ),
+        backup_key=Block(phrase("backups of these VMs need it"), named_by="vm_name", where="key = ?1"),
+    ),
+    Holding(
+        "backup_run",
+        vm=Call(runs.cancel_for_deletion),
+        node=Keep(),  # goes with its operation
+        destination=Block(phrase("these VMs are being backed up to it"), hint=WAIT_HINT),
+        backup_key=Block(phrase("these VMs are being backed up"), hint=WAIT_HINT, where="attempts > 0 AND ?1 <> ''"),
+        clone=LEFT_OUT,
+        join=LEFT_OUT,
+        move=Call(runs.cancel_for_move),
+        give_way=runs.give_way,
+    ),
+    Holding(
+        "backup_scan",
+        node=Keep(),  # goes with its operation
+        destination=Block(phrase("these operations are scanning it"), hint=WAIT_HINT, named_by="operation"),
+        backup_key=Block(
+            phrase("these operations are scanning destinations"), hint=WAIT_HINT, named_by="operation", where="?1 <> ''"
+        ),
+    ),
+)
 
 MANIFEST: Final = Feature(
     name="vm_backup",
-    resolvers={"vm_backup": lambda reader, text: text if records.find_backup(reader, text) else None},
-    object_names={"vm_backup": "SELECT id, vm_name AS name FROM vm_backup"},
-    schema=schema.CHANGES,
-    holdings=(
-        Holding("vm_backup", vm=Keep(), node=Keep()),
-        Holding(
-            "backup_run",
-            vm=Call(runs.cancel_for_deletion),
-            node=Keep(),  # goes with its VM
-            clone=LEFT_OUT,
-            join=LEFT_OUT,
-            move=Call(runs.cancel_for_move),
-        ),
-        Holding("backup_scan", node=Keep()),
+    resolvers={"vm_backup": records.resolve},
+    object_names={"vm_backup": "SELECT id, id AS name FROM vm_backup UNION ALL SELECT id, id FROM backup_run"},
+    actions=(
+        queries.ListVmBackups,
+        queries.ListBackupsOfVm,
+        queries.ShowVmBackup,
+        commands.RunVmBackup,
+        commands.CancelVmBackup,
+        commands.ProtectVmBackup,
+        commands.RemoveVmBackup,
+        scan_commands.ScanDestination,
+        reports.BeginVmBackup,
+        reports.ReportVmBackup,
+        reports.ReportVmBackupDeletion,
+        scan_commands.ReportScan,
     ),
+    schema=schema.CHANGES,
+    admin_permissions=("vm_backup.scan",),
+    holdings=HOLDINGS,
+    reconcilers=_reconcilers,
+    starts_without_quorum=True,  # a guest that a crash has left frozen must not wait for one
     event_messages={
+        "vm.backup-asked": "a backup of VM {name} was requested",
+        "vm.backed-up": "VM {name} was backed up to {destination}",
         "vm.backup-failed": "the backup of VM {name} has failed: {why}",
         "vm.backup-damaged": "backup {backup} of VM {name} is damaged: {why}",
+        "vm.backup-protected": "backup {backup} of VM {name} is protected",
+        "vm.backup-unprotected": "backup {backup} of VM {name} is no longer protected",
+        "vm.backup-delete-asked": "deletion of a backup of VM {name} was requested",
+        "vm.backup-deleted": "backup {backup} of VM {name} was deleted",
+        "vm.backup-not-deleted": "backup {backup} of VM {name} could not be deleted: {why}",
+        "backup.scan-asked": "a scan of destination {name} was requested",
+        "backup.scanned": "destination {name} was scanned; backups added to the list: {added}, removed: {removed}",
     },
 )

@@ -68,6 +68,7 @@ class BackupScan(Record, frozen=True, kw_only=True):
     node: str
     operation: str
     added: int = 0
+    removed: int = 0
 
 
 def find_backup(db: Database, backup: str) -> StoredBackup | None:
@@ -78,9 +79,11 @@ def find_backup(db: Database, backup: str) -> StoredBackup | None:
 def get_backup(db: Database, backup: str) -> StoredBackup:
     """Return a backup. Raises NotFound ``backup-missing``."""
     row = find_backup(db, backup)
-    if row is None:
-        raise NotFound("backup-missing", phrase("there is no backup {backup}", backup=backup))
-    return row
+    if row is not None:
+        return row
+    if resolve(db, backup):
+        raise NotFound("backup-missing", phrase("backup {backup} is not complete yet", backup=backup))
+    raise NotFound("backup-missing", phrase("there is no backup {backup}", backup=backup))
 
 
 def backups_of(db: Database, vm: str) -> list[StoredBackup]:
@@ -102,3 +105,9 @@ def find_run(db: Database, vm: str) -> BackupRun | None:
 def find_scan(db: Database, destination: str) -> BackupScan | None:
     """Return the running scan of a destination, or None."""
     return db.load_one(BackupScan, "SELECT * FROM backup_scan WHERE destination = ?", (destination,))
+
+
+def resolve(db: Database, text: str) -> str | None:
+    """Return the ID if a backup has it or is being made with it. Backups have no names."""
+    sql = "SELECT 1 FROM vm_backup WHERE id = ?1 UNION ALL SELECT 1 FROM backup_run WHERE id = ?1 LIMIT 1"
+    return text if db.value(sql, (text,)) else None

@@ -1,4 +1,4 @@
-"""Ends the backups that are being made. A node stops its work when the row of the run is gone."""
+"""When a backup may begin, and what ends it early. A node stops its work when the row of the run is gone."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm.tasks import has_guest
 from girginosvm.features.vm_backup.records import BackupRun, find_run
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 KIND: Final = "vm.backup"
@@ -21,10 +23,19 @@ def subject_of(vm: str) -> str:
     return operations.part_of(vm, "backup")
 
 
-def fail_run(tx: Tx, run: BackupRun, code: str, problem: str, message: Message | None) -> None:
+def fail_run(
+    tx: Tx, run: BackupRun, code: str, problem: str, message: Message | None, *, is_overtaken: bool = False
+) -> None:
     """End a run without a backup. ``message`` has code and values of ``problem``."""
-    tx.execute("DELETE FROM backup_run WHERE vm = ?", (run.vm,))
-    operations.finish(tx, subject_of(run.vm), run.created_index, code=code, problem=problem, problem_message=message)
+    operations.finish(
+        tx,
+        subject_of(run.vm),
+        run.created_index,
+        code=code,
+        problem=problem,
+        problem_message=message,
+        is_overtaken=is_overtaken,
+    )
     text = event_text("vm.backup-failed", name=get_vm(tx, run.vm).name, why=as_value(problem, message))
     tx.event("vm.backup-failed", "vm", run.vm, text, backup=run.id, code=code)
 
@@ -34,8 +45,13 @@ def cancel_run(tx: Tx, vm: str, why: Message) -> bool:
     run = find_run(tx, vm)
     if run is not None:
         problem = phrase("the backup was cancelled: {reason}", reason=why)
-        fail_run(tx, run, CANCELLED, problem.text, problem)
+        fail_run(tx, run, CANCELLED, problem.text, problem, is_overtaken=True)
     return run is not None
+
+
+def cancel_by_user(tx: Tx, vm: str) -> bool:
+    """Cancel the backup of a VM for the sender of this command. Returns whether one was being made."""
+    return cancel_run(tx, vm, phrase("{user} has requested it", user=tx.actor.name))
 
 
 def cancel_for_deletion(tx: Tx, vm: str) -> None:
@@ -48,8 +64,22 @@ def cancel_for_move(tx: Tx, vm: str) -> None:
     cancel_run(tx, vm, phrase("the VM or its disks were moved"))
 
 
-def give_way(tx: Tx, vm: str, why: Message) -> None:
-    """Cancel a backup that reads the disks of a VM. One that still waits for its turn is in the way of nothing."""
+def give_way(tx: Tx, vm: str, request: str) -> None:
+    """Cancel a backup that reads the disks of a VM, if a request of this kind ends or starts the guest, or moves it.
+
+    A backup that still waits for its turn is in the way of nothing.
+    """
     run = find_run(tx, vm)
-    if run is not None and run.attempts:
-        cancel_run(tx, vm, why)
+    if run is not None and run.attempts and request != ("vm.start" if has_guest(tx, vm) else "vm.stop"):
+        cancel_run(tx, vm, phrase("{user} has requested {kind}", user=tx.actor.name, kind=request))
+
+
+def can_begin(db: Database, run: BackupRun) -> bool:
+    """Whether nothing changes the VM now, and nothing is deleted from its repository."""
+    return not db.value(
+        "SELECT EXISTS (SELECT 1 FROM vm_task WHERE vm = ?1) OR EXISTS (SELECT 1 FROM vm_migration WHERE vm = ?1) "
+        "OR EXISTS (SELECT 1 FROM operation WHERE subject_id = ?1 AND state = 'running') "
+        "OR EXISTS (SELECT 1 FROM vm_backup WHERE vm = ?1 AND destination = ?2 AND deleter <> '' "
+        "AND deleter NOT IN (SELECT node FROM node_away))",
+        (run.vm, run.destination),
+    )

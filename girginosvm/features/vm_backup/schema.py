@@ -3,6 +3,9 @@
 ``vm_backup`` has the complete backups; its rows outlive their VM. ``backup_run`` has those that are being made, at
 most one for each VM. ``backup_use`` says which operations read a backup; a row counts only while its operation runs.
 ``backup_scan`` has the destinations whose backups a node is listing.
+
+The triggers end a run, a deletion or a scan together with its operation, whatever has ended that: a report, a user, the
+removal of its node, or a recovery of the cluster.
 """
 
 from typing import Final
@@ -37,8 +40,20 @@ CREATE TABLE backup_use (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_scan (
   destination TEXT PRIMARY KEY, created_index INTEGER NOT NULL, node TEXT NOT NULL, operation TEXT NOT NULL,
-  added INTEGER NOT NULL DEFAULT 0
+  added INTEGER NOT NULL DEFAULT 0, removed INTEGER NOT NULL DEFAULT 0
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER backup_run_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'vm.backup' AND new.state <> 'running' BEGIN
+  DELETE FROM backup_run WHERE node = new.node AND operation = new.id;
+END;
+CREATE TRIGGER backup_deletion_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'vm.backup-delete' AND new.state <> 'running' BEGIN
+  UPDATE vm_backup SET deleter = '' WHERE id = new.subject_id;
+END;
+CREATE TRIGGER backup_scan_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'backup.scan' AND new.state <> 'running' BEGIN
+  DELETE FROM backup_scan WHERE operation = new.id;
+END;
 """,
         level=3,
     ),

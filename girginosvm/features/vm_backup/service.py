@@ -7,15 +7,18 @@ from typing import Annotated, Final
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, InUse, NotFound, Unavailable
+from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup_destination.records import get_destination
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.records import find_node
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.records import disks_of
 from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm.tasks import being_backed_up
 from girginosvm.features.vm_backup import runs
 from girginosvm.features.vm_backup.records import StoredBackup, find_run, get_backup
 from girginosvm.state.records import Database
@@ -47,7 +50,7 @@ def request_backup(
     Raises before any change; Unavailable ``vm-busy`` if another backup of the VM is being made.
     """
     row = get_vm(tx, vm, allow_deleting=False)
-    destination_name(tx, destination)
+    get_destination(tx, destination)
     if row.adopted:
         detail = phrase("VM {name} was adopted: girginosvm does not back it up", name=row.name)
         raise Conflict("vm-adopted", detail)
@@ -58,11 +61,7 @@ def request_backup(
         detail = phrase("cannot back up VM {name} now: its node {node} is unreachable", name=row.name, node=node)
         raise Conflict("node-unheard", detail)
     if find_run(tx, vm) is not None:
-        raise Unavailable(
-            "vm-busy",
-            phrase("VM {name} is being backed up", name=row.name),
-            hint=phrase("wait until that is done, or cancel: girginosvm vm backup cancel {name}", name=row.name),
-        )
+        raise being_backed_up(row)
     backup = tx.new_id()
     operation = operations.start(
         tx,
@@ -89,14 +88,6 @@ def request_backup(
     return BackupStarted(backup, vm, operation, row.node)
 
 
-def destination_name(db: Database, destination: str) -> str:
-    """Return the name of a destination. Raises NotFound ``destination-missing``."""
-    name = db.value("SELECT name FROM destination WHERE id = ?", (destination,))
-    if name is None:
-        raise NotFound("destination-missing", phrase("there is no destination {name}", name=destination))
-    return str(name)
-
-
 def get_usable_backup(db: Database, backup: str) -> StoredBackup:
     """Return a backup that can be read, even if it is damaged. Raises Conflict while it is being deleted."""
     row = get_backup(db, backup)
@@ -110,8 +101,8 @@ def needed_node(db: Database, backup: StoredBackup) -> str:
 
     A directory may be on the own disk of the node that has written it.
     """
-    sql = "SELECT node.id FROM node, destination d WHERE node.id = ? AND d.id = ? AND d.kind = 'local'"
-    return db.value(sql, (backup.node, backup.destination)) or ""
+    is_on_one_node = get_destination(db, backup.destination).is_on_own_disk
+    return backup.node if is_on_one_node and find_node(db, backup.node) else ""
 
 
 def choose_node(db: Database, backup: StoredBackup) -> str:
@@ -155,12 +146,15 @@ def remove_backup(tx: Tx, backup: str) -> BackupStarted:
     if kind := user_of(tx, backup):
         detail = phrase("cannot delete backup {backup} yet: {kind} has not ended", backup=backup, kind=kind)
         raise InUse("backup-in-use", detail, hint="girginosvm operation list")
+    if row.deleter:
+        sql = "SELECT id FROM operation WHERE subject_id = ? AND state = 'running' ORDER BY id LIMIT 1"
+        return BackupStarted(backup, row.vm, tx.value(sql, (backup,)), row.deleter)
     node = choose_node(tx, row)
     away = nodes.unreachable_name(tx, node)
     tx.execute("UPDATE vm_backup SET deleter = ? WHERE id = ?", (node, backup))
     operation = operations.start(
         tx,
-        kind="backup.remove",
+        kind="vm.backup-delete",
         resource="vm_backup",
         subject_id=backup,
         name=row.vm_name,

@@ -130,6 +130,7 @@ class StepExecutor:
             case plans.Reboot(force):
                 await domains.reboot(vm.id, generation=generation, force=force, count=vm.reboot_requests)
             case plans.Undefine():
+                await self._context.release_disks(vm.id)
                 # Disks that are kept may be encrypted with a key in the TPM.
                 await domains.undefine(vm.id, generation=generation, keep_tpm=vm.deletion == "keep")
             case plans.RemoveFiles(paths):

@@ -197,6 +197,8 @@ class TaskExecutor:
         self._context.log.info("vm.task", vm=work.vm.name, kind=task.kind)
         try:
             async with asyncio.timeout(None) as state.scope:
+                if not task.runs_beside_backup:
+                    await self._context.release_disks(work.vm.id)
                 if handler.check:
                     await handler.check(work, task)
                 state.has_begun = True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.parsing.units import GIB, MIB
@@ -51,6 +52,13 @@ async def cut_witness(run, seconds):
     """Switch the witness off until the end of the step, or until a host fails, and wait."""
     await run.cluster.cut_witness()
     await asyncio.sleep(seconds)
+
+
+async def add_destination(run, name):
+    """Store a destination, as a node does after it has tested it for a user."""
+    if not run.cluster.engine.rows("SELECT 1 FROM destination WHERE name = ?", name):
+        settings = DestinationSettings(kind="local", path=f"/mnt/{name}", shared=True)
+        await run.cluster.report("StoreDestination", name=name, settings=settings)
 
 
 async def fill_pool(run, node, pool):

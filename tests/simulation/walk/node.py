@@ -99,7 +99,7 @@ class Node:
             propose=propose,
             decrypt=self.cluster.keyring.decrypt,
             clock=self._world,
-            workers=StandInWorkers(self._world),
+            workers=self._world.archive.serve(StandInWorkers(self._world)),
             log=self._world.log,
             progress={},
             trigger=self.controllers.trigger,

@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import InternalError, Problem
 from girginosvm.features.registry import REGISTRY
-from tests.simulation.walk import incidents, invariants, join
+from tests.simulation.walk import backups, incidents, invariants, join
 from tests.simulation.walk.audit import Audit
 from tests.simulation.walk.cluster import Cluster
 from tests.simulation.walk.guest_states import GuestStates
@@ -132,11 +132,14 @@ class Run:
         deadline_s, pause_s = self.world.now_s + SETTLE_S, 0.5
         while self.world.now_s < deadline_s:
             await asyncio.sleep(pause_s)
-            if not (invariants.running_operations(self.cluster) or invariants.find_violations(self.cluster)):
+            if not (invariants.running_operations(self.cluster) or self._find_differences()):
                 return []
             await incidents.attach_failed_copies(self)
             pause_s = min(pause_s * 1.3, 7)
-        return invariants.find_violations(self.cluster)
+        return self._find_differences()
+
+    def _find_differences(self):
+        return [*invariants.find_violations(self.cluster), *backups.find_violations(self.cluster, self.world.archive)]
 
     def _read_results(self):
         self._violations += self.audit.find_violations(self.cluster)

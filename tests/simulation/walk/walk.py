@@ -14,15 +14,15 @@ from tests.simulation.walk.run import Run
 from tests.simulation.walk.world import simulate
 
 STEPS = 60
-_ACTIONS = COMMANDS | INCIDENTS
 _PAUSES_S = (0, 0, 0.1, 0.3, 1, 2)
 _JOIN_CHANCE = 0.04
 _NEW_ACTION_FACTOR = 5  # of the weight of an action that has not succeeded yet
 
 
 class Walk:
-    def __init__(self, run):
+    def __init__(self, run, extra=None):
         self.run, self._choices = run, Choices(run)
+        self._actions = COMMANDS | INCIDENTS | (extra or {})
 
     async def take(self, steps):
         await self._furnish(vms=3)
@@ -55,7 +55,9 @@ class Walk:
     async def _act(self):
         choices, succeeded = self._choices, self.run.world.succeeded
         choices.begin_step()
-        weights = [weight * (1 if name in succeeded else _NEW_ACTION_FACTOR) for name, (weight, _) in _ACTIONS.items()]
+        weights = [
+            weight * (1 if name in succeeded else _NEW_ACTION_FACTOR) for name, (weight, _) in self._actions.items()
+        ]
         for number in range(choices.one(1, 2, 3, 4, 5, 6)):
             if number and (seconds := choices.one(*_PAUSES_S)):
                 await self.run.do("wait", seconds=seconds)
@@ -64,7 +66,7 @@ class Walk:
             await self._draw(weights)  # somebody reacts to the failure
 
     async def _draw(self, weights):
-        while not await self._try(*self._choices.random.choices(list(_ACTIONS), weights)):
+        while not await self._try(*self._choices.random.choices(list(self._actions), weights)):
             pass
 
     def _meets_known_fault(self, action, fields):
@@ -73,7 +75,7 @@ class Walk:
     async def _try(self, action):
         """Carry out an action, unless it is not possible now or meets a known fault."""
         try:
-            fields = _ACTIONS[action][1](self._choices)
+            fields = self._actions[action][1](self._choices)
         except NoChoice:
             return False
         if self._meets_known_fault(action, fields):
@@ -83,12 +85,12 @@ class Walk:
         return True
 
 
-def walk(seed, steps=STEPS):
-    """Take the walk of a seed, and return its ``Run``. Raises BrokenInvariant."""
+def walk(seed, steps=STEPS, extra=None):
+    """Take the walk of a seed, and return its ``Run``. ``extra`` has further actions. Raises BrokenInvariant."""
 
     async def scenario(world):
         run = await Run.start(world)
-        await Walk(run).take(steps)
+        await Walk(run, extra).take(steps)
         return run
 
     return simulate(scenario, seed)

@@ -107,5 +107,8 @@ WORK = {
     "replicated rebuild": _work(_PREPARE, _web("RebuildVm", image="other", confirm=True), needs="other h2"),
     "replicated migration": _work(_PREPARE, _web("MigrateVm"), needs="h2", stage=_COPYING),
     "deletion of a replicated VM": _work(_PREPARE, _web("DestroyVm", force=True)),
+    "backup": _work(
+        ("add_destination", {"name": "nas"}), _web("RunVmBackup"), stage="SELECT 1 FROM backup_run WHERE attempts"
+    ),
     "deletion of an image": _work(("RemoveImage", {"image": "cd"})),
 }

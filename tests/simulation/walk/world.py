@@ -14,6 +14,7 @@ from girginosvm.core.clock import new_request_id
 from girginosvm.core.logger import Logger
 from girginosvm.features.migration.channel_process import ChannelProcess
 from tests.simulation.failover.simulated_drivers import MemoryLink
+from tests.simulation.walk.backups import Archive
 from tests.simulation.walk.drivers import Channels
 from tests.simulation.walk.loop import ProcessLoop
 from tests.support.feature_engine import START_MS
@@ -29,6 +30,7 @@ class World:
         self.timing, self._bytes = Random(f"timing {seed}"), Random(f"bytes {seed}")
         self.links = defaultdict(MemoryLink)
         self.clusters, self.nodes, self.succeeded = [], [], set()
+        self.archive = Archive()
         self.output = io.StringIO()
         self.log = Logger(self.output, level="warning")
         self._loop = asyncio.get_running_loop()

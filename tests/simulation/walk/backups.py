@@ -1,0 +1,133 @@
+"""Destinations in memory with the workers that use them, the actions on backups, and what must hold for backups."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections import defaultdict
+from typing import NamedTuple
+
+from girginosvm.core.backup import vm_jobs
+from girginosvm.core.errors import HostError
+from girginosvm.hypervisor.backup.reader import open_disk
+
+_MARKER_BYTES = 256
+
+
+class Saved(NamedTuple):
+    """A snapshot. ``disks`` has the marker of each disk."""
+
+    backup: str
+    disks: dict[str, str]
+    files: dict[str, bytes]
+    is_incremental: bool
+
+
+class Archive:
+    """The snapshots by destination, repository and ID. Writing one takes ``duration_s``."""
+
+    def __init__(self):
+        self.repositories = defaultdict(dict)
+        self.passwords = {}
+        self.duration_s, self.is_away = 4, False
+        self._numbers = itertools.count(1)
+
+    def serve(self, workers):
+        """Let stand-in workers use the archive, and return them."""
+        workers.answers |= {
+            vm_jobs.WriteBackup: self._write,
+            vm_jobs.DeleteBackups: self._delete,
+            vm_jobs.ListRepositories: self._list,
+            vm_jobs.ReadRepositories: self._read,
+        }
+        return workers
+
+    def saved(self, backup):
+        """The snapshots of a backup, in all repositories."""
+        return [
+            each for snapshots in self.repositories.values() for each in snapshots.values() if each.backup == backup
+        ]
+
+    async def _connect(self, seconds=0.5):
+        await asyncio.sleep(seconds)
+        if self.is_away:
+            raise HostError("destination-failed", "the destination is away")
+
+    async def _write(self, job, progress):
+        place = job.repository.destination.name, job.repository.path
+        assert self.passwords.setdefault(place, job.repository.password) == job.repository.password
+        snapshots, disks = self.repositories[place], {}
+        for earlier in [name for name, each in snapshots.items() if job.is_repeated and each.backup == job.backup]:
+            del snapshots[earlier]
+        parent = snapshots.get(job.parent)
+        for name, exported in job.disks.items():
+            with open_disk(exported) as disk:
+                disks[name] = disk.read(0, _MARKER_BYTES).rstrip(b"\0").decode()
+                if parent and disk.changed_ranges() is not None and not list(disk.changed_ranges()):
+                    assert parent.disks[name] == disks[name], "the bitmap refers to another backup"
+        await self._connect(self.duration_s)
+        snapshot = f"{next(self._numbers):064x}"
+        is_incremental = parent is not None and all(disk.is_incremental for disk in job.disks.values())
+        snapshots[snapshot] = Saved(job.backup, disks, job.files, is_incremental)
+        return vm_jobs.WrittenBackup(snapshot, 1, 1)
+
+    async def _delete(self, job, progress):
+        await self._connect()
+        for snapshot in job.snapshots:
+            self.repositories[job.repository.destination.name, job.repository.path].pop(snapshot, None)
+        return ""
+
+    async def _list(self, job, progress):
+        await self._connect()
+        return [path for name, path in self.repositories if name == job.destination.name]
+
+    async def _read(self, job, progress):
+        await self._connect()
+        return [self._read_repository(job, path) for path in job.known]
+
+    def _read_repository(self, job, path):
+        snapshots = self.repositories.get((job.destination.name, path), {})
+        key = next((key.id for key in job.keys if key.text == self.passwords.get((job.destination.name, path))), "")
+        new = {name: each.files[job.manifest_name] for name, each in snapshots.items() if name not in job.known[path]}
+        problem = HostError("repository-key-wrong", "wrong key").body() if new and not key else None
+        return vm_jobs.FoundRepository(
+            path=path, snapshots=tuple(snapshots), key=key, manifests=new if key else {}, problem=problem
+        )
+
+
+def find_violations(cluster, archive):
+    """Each listed backup is complete and at its destination, and no host exports a disk."""
+    for listed in cluster.list("ListVmBackups"):
+        backup = cluster.query("ShowVmBackup", backup=listed.id)
+        saved = archive.repositories.get((backup.destination, backup.repository), {}).get(backup.snapshot)
+        if backup.state != "complete":
+            yield f"backups: one of {backup.vm_name} is {backup.state}"
+        elif saved is None or list(saved.disks) != [f"disk{disk.number}.raw" for disk in backup.disks]:
+            yield f"backups: the destination does not have the disks of {backup.id}"
+    for node in cluster.nodes:
+        yield from (f"backups: {vm} is still exported ({node.name})" for vm in node.host.state.section("exports"))
+
+
+def _destination(c):
+    return c.one(*(row["name"] for row in c.cluster.engine.rows("SELECT name FROM destination ORDER BY name")))
+
+
+def _backup(c, *states):
+    return c.item("ListVmBackups", lambda backup: backup.state in states)
+
+
+def _add_destination(c):
+    return {"name": c.one("nas", "cloud")}
+
+
+# Walks draw them only on request: they would push other actions out of the short walks of CI.
+BACKUP_COMMANDS = {
+    "RunVmBackup": (60, lambda c: {"vm": c.suitable_vm().name, "destination": _destination(c)}),
+    "CancelVmBackup": (10, lambda c: {"vm": _backup(c, "waiting", "running").vm}),
+    "ProtectVmBackup": (2, lambda c: {"backup": _backup(c, "complete").id, "off": c.chance()}),
+    "RemoveVmBackup": (8, lambda c: {"backup": _backup(c, "complete").id}),
+    "ScanDestination": (4, lambda c: {"destination": _destination(c), "node": c.node()}),
+    "RemoveDestination": (1, lambda c: {"destination": _destination(c)}),
+}
+BACKUP_INCIDENTS = {"add_destination": (6, _add_destination)}
+BACKUP_REPORTS = {"BeginVmBackup", "ReportVmBackup", "ReportVmBackupDeletion", "ReportScan"}

@@ -64,8 +64,8 @@ HOLDINGS: Final = (
 
 MANIFEST: Final = Feature(
     name="vm_backup",
-    resolvers={"vm_backup": records.resolve},
-    object_names={"vm_backup": "SELECT id, id AS name FROM vm_backup UNION ALL SELECT id, id FROM backup_run"},
+    resolvers={"vm-backup": records.resolve},
+    object_names={"vm-backup": "SELECT id, id AS name FROM vm_backup UNION ALL SELECT id, id FROM backup_run"},
     actions=(
         queries.ListVmBackups,
         queries.ListBackupsOfVm,
@@ -81,7 +81,7 @@ MANIFEST: Final = Feature(
         scan_commands.ReportScan,
     ),
     schema=schema.CHANGES,
-    admin_permissions=("vm_backup.scan",),
+    admin_permissions=("vmbackup.scan",),
     holdings=HOLDINGS,
     reconcilers=_reconcilers,
     starts_without_quorum=True,  # a guest that a crash has left frozen must not wait for one

@@ -17,7 +17,7 @@ from girginosvm.state.tx import Tx
 @action(
     "POST /v1/vms/{vm}/backups",
     cli="vm backup run",
-    permission="vm_backup.create",
+    permission="vmbackup.create",
     summary="Back up a VM",
     audit="back up VM {vm}",
     response=BackupStarted,
@@ -57,7 +57,7 @@ def _only_destination(tx: Tx) -> str:
 @action(
     "POST /v1/vms/{vm}/backups/cancel",
     cli="vm backup cancel",
-    permission="vm_backup.create",
+    permission="vmbackup.create",
     summary="Cancel the backup of a VM that is being made",
     audit="cancel the backup of VM {vm}",
     response=dict[str, str],
@@ -78,7 +78,7 @@ class CancelVmBackup(Command, frozen=True, kw_only=True):
 @action(
     "POST /v1/vm-backups/{backup}/protect",
     cli="vm backup protect",
-    permission="vm_backup.protect",
+    permission="vmbackup.protect",
     summary="Keep a backup from being deleted; --off ends that",
     audit="change the protection of backup {backup}",
     response=dict[str, str | bool],
@@ -102,7 +102,7 @@ class ProtectVmBackup(Command, frozen=True, kw_only=True):
 @action(
     "DELETE /v1/vm-backups/{backup}",
     cli="vm backup rm",
-    permission="vm_backup.delete",
+    permission="vmbackup.delete",
     summary="Delete a backup at its destination",
     audit="delete backup {backup}",
     response=BackupStarted,

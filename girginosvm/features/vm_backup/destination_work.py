@@ -26,7 +26,7 @@ _DELETIONS_SQL: Final = (
 class DestinationReconciler:
     """Runs one scan and one deletion for each destination at a time, so that one that is away delays no other."""
 
-    name = "vm_backup"
+    name = "backup-destinations"
     watched_tables = ("vm_backup", "backup_scan")
     resync_s = 60.0
 

@@ -103,7 +103,7 @@ def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> V
 @action(
     "GET /v1/vm-backups",
     cli="vm backup list",
-    permission="vm_backup.read",
+    permission="vmbackup.read",
     summary="List backups of VMs, newest first",
     response=VmBackups,
     positionals=("vm",),
@@ -124,7 +124,7 @@ class ListVmBackups(ListQuery, frozen=True, kw_only=True):
 
 @action(
     "GET /v1/vms/{vm}/backups",
-    permission="vm_backup.read",
+    permission="vmbackup.read",
     summary="List the backups of one VM, newest first",
     response=VmBackups,
 )
@@ -140,7 +140,7 @@ class ListBackupsOfVm(ListQuery, frozen=True, kw_only=True):
 @action(
     "GET /v1/vm-backups/{backup}",
     cli="vm backup show",
-    permission="vm_backup.read",
+    permission="vmbackup.read",
     summary="Show a backup of a VM",
     response=VmBackupDetails,
 )
@@ -153,7 +153,7 @@ class ShowVmBackup(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> VmBackupDetails:
         listed = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.backup,))
         if listed is None:
-            raise NotFound("backup-missing", phrase("there is no backup {backup}", backup=self.backup))
+            raise NotFound("vm-backup-missing", phrase("there is no backup {backup}", backup=self.backup))
         values, row = msgspec.structs.asdict(_to_response(listed)), find_backup(reader, self.backup)
         if row is None:
             return VmBackupDetails(**values)

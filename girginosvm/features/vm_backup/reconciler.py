@@ -40,7 +40,7 @@ class _Work(msgspec.Struct):
     def interrupt(self, why: Message) -> None:
         """End the work, but not its cleanup and its report."""
         if self.reason is None:
-            self.reason = Conflict(runs.CANCELLED, phrase("the backup was cancelled: {reason}", reason=why))
+            self.reason = Conflict("backup-cancelled", phrase("the backup was cancelled: {reason}", reason=why))
             if self.scope is not None:
                 self.scope.reschedule(0)
 

@@ -77,13 +77,13 @@ def find_backup(db: Database, backup: str) -> StoredBackup | None:
 
 
 def get_backup(db: Database, backup: str) -> StoredBackup:
-    """Return a backup. Raises NotFound ``backup-missing``."""
+    """Return a backup. Raises NotFound ``vm-backup-missing``."""
     row = find_backup(db, backup)
     if row is not None:
         return row
     if resolve(db, backup):
-        raise NotFound("backup-missing", phrase("backup {backup} is not complete yet", backup=backup))
-    raise NotFound("backup-missing", phrase("there is no backup {backup}", backup=backup))
+        raise NotFound("vm-backup-missing", phrase("backup {backup} is not complete yet", backup=backup))
+    raise NotFound("vm-backup-missing", phrase("there is no backup {backup}", backup=backup))
 
 
 def backups_of(db: Database, vm: str) -> list[StoredBackup]:

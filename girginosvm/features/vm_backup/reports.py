@@ -92,7 +92,7 @@ def _get_own_run(tx: Tx, vm: str, node: str, backup: str) -> BackupRun:
 
 @action(
     "POST /v1/vms/{vm}/backups/begin",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Begin the backup of a VM",
     audit="begin the backup of VM {vm}",
     response=dict[str, bool],
@@ -127,7 +127,7 @@ class BeginVmBackup(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/vms/{vm}/backups/report",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Report the end of the backup of a VM",
     audit="report the backup of VM {vm}",
     response=dict[str, str],
@@ -157,7 +157,7 @@ class ReportVmBackup(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/vm-backups/{backup}/deletion/report",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Report the beginning or the end of the deletion of a backup",
     audit="report the deletion of backup {backup}",
     response=dict[str, str],
@@ -180,10 +180,10 @@ class ReportVmBackupDeletion(Command, frozen=True, kw_only=True):
             operations.finish(tx, row.id, 0, code=failure.code, problem=failure.detail, problem_message=failure.message)
             why = as_value(failure.detail, failure.message)
             text = event_text("vm.backup-not-deleted", backup=row.id, name=row.vm_name, why=why)
-            tx.event("vm.backup-not-deleted", "vm_backup", row.id, text, vm=row.vm)
+            tx.event("vm.backup-not-deleted", "vm-backup", row.id, text, vm=row.vm)
         elif self.is_deleted:
             operations.finish(tx, row.id, 0)
             tx.execute("DELETE FROM vm_backup WHERE id = ?", (self.backup,))
             text = event_text("vm.backup-deleted", backup=row.id, name=row.vm_name)
-            tx.event("vm.backup-deleted", "vm_backup", row.id, text, vm=row.vm)
+            tx.event("vm.backup-deleted", "vm-backup", row.id, text, vm=row.vm)
         return {"backup": self.backup}

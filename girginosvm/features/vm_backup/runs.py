@@ -15,7 +15,6 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 KIND: Final = "vm.backup"
-CANCELLED: Final = "backup-cancelled"
 
 
 def subject_of(vm: str) -> str:
@@ -45,7 +44,7 @@ def cancel_run(tx: Tx, vm: str, why: Message) -> bool:
     run = find_run(tx, vm)
     if run is not None:
         problem = phrase("the backup was cancelled: {reason}", reason=why)
-        fail_run(tx, run, CANCELLED, problem.text, problem, is_overtaken=True)
+        fail_run(tx, run, "backup-cancelled", problem.text, problem, is_overtaken=True)
     return run is not None
 
 

@@ -32,7 +32,7 @@ class ScanStarted(msgspec.Struct, frozen=True):
 @action(
     "POST /v1/backup-destinations/{destination}/scan",
     cli="backup scan",
-    permission="vm_backup.scan",
+    permission="vmbackup.scan",
     summary="List the backups of VMs that a destination has",
     audit="scan destination {destination}",
     response=ScanStarted,
@@ -73,7 +73,7 @@ class ScanDestination(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/backup-destinations/{destination}/scan/report",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Report backups that a scan has found, or its end",
     audit="report the scan of destination {destination}",
     response=dict[str, str],

@@ -25,7 +25,7 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 BackupRef = Annotated[
-    str, field("ID of the backup, or its first characters.", resource="vm_backup", min_length=1, max_length=63)
+    str, field("ID of the backup, or its first characters.", resource="vm-backup", min_length=1, max_length=63)
 ]
 MAX_DISKS_TIB: Final = 8
 _USERS_SQL: Final = (
@@ -147,15 +147,15 @@ def remove_backup(tx: Tx, backup: str) -> BackupStarted:
         detail = phrase("cannot delete backup {backup} yet: {kind} has not ended", backup=backup, kind=kind)
         raise InUse("backup-in-use", detail, hint="girginosvm operation list")
     if row.deleter:
-        sql = "SELECT id FROM operation WHERE subject_id = ? AND state = 'running' ORDER BY id LIMIT 1"
-        return BackupStarted(backup, row.vm, tx.value(sql, (backup,)), row.deleter)
+        operation = tx.value("SELECT min(id) FROM operation WHERE subject_id = ? AND state = 'running'", (backup,))
+        return BackupStarted(backup, row.vm, operation, row.deleter)
     node = choose_node(tx, row)
     away = nodes.unreachable_name(tx, node)
     tx.execute("UPDATE vm_backup SET deleter = ? WHERE id = ?", (node, backup))
     operation = operations.start(
         tx,
         kind="vm.backup-delete",
-        resource="vm_backup",
+        resource="vm-backup",
         subject_id=backup,
         name=row.vm_name,
         node=node,

@@ -16,6 +16,7 @@ from girginosvm.state.schema_changes import SchemaChanges
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
 SINGLE_NODE_FILES = (
+    "attempt.py",
     "bookings.py",
     "channel_process.py",
     "closed_interfaces.py",
@@ -29,6 +30,8 @@ SINGLE_NODE_FILES = (
     "readiness.py",
     "reconciler.py",
     "outcome.py",
+    "reporting.py",
+    "scratch.py",
     "snapshot_transfer.py",
     "source.py",
     "target.py",

@@ -56,6 +56,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("http/limits.py", "self._code"): ["too-many-listeners", "too-many-uploads"],
     # Forwarded from another problem, or injected into the fake host by a test.
     ("core/errors.py", "body.code"): [],
+    ("features/vm_backup/scan.py", "code"): [],
     ("cli/local.py", "problem.code"): [],
     ("cli/display/confirmation.py", "match['code']"): [],
     ("cli/errors.py", "code"): [],

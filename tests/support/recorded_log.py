@@ -70,6 +70,7 @@ from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_processors import record_processors
 from tests.support.recorded_replicas import record_replicas
+from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
 
 TAGS = tuple("abcdefgh")
@@ -92,6 +93,7 @@ def record_log(engine: Engine) -> None:
         record_unmanaged_vms,
         record_vm_changes,
         record_guest_probes,
+        record_vm_backups,
         record_plans,
         record_processors,
         record_users,

@@ -12,6 +12,7 @@ const CANCELLABLE = new Set([
   "vm.disk-add",
   "vm.rebuild",
   "vm.snapshot",
+  "vm.backup",
   "vm.migrate",
   "vm.move-disks",
   "vm.replicate",

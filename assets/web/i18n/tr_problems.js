@@ -403,4 +403,9 @@ export default {
   "title.without-missing": "Kaybedilen düğümleri belirtin",
   "title.witness-only": "Bu düğüm bir tanık",
   "title.worker-failed": "İşçi süreç başarısız oldu",
+  "title.vm-backup-missing": "Böyle bir yedek yok",
+  "title.backup-unusable": "Yedek kullanılamıyor",
+  "title.backup-in-use": "Yedek korumalı ya da kullanımda",
+  "title.backup-cancelled": "Yedekleme iptal edildi",
+  "title.backup-scratch-full": "Havuzda yedekleme için yeterli alan yok",
 };

@@ -192,7 +192,10 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
         for phase in (True, False)
     ]
     assert phases == [
-        ["network", "vm", "metrics", "firewall", "ipam", "arpguard", "replica", "abandoned-copies", "selftest"],
+        [
+            *("network", "vm", "metrics", "firewall", "ipam", "arpguard", "replica", "abandoned-copies", "selftest"),
+            *("vm_backup", "backup-destinations"),
+        ],
         [
             "node",
             "storage",

@@ -53,6 +53,8 @@ from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.adopted_disks import ReportAdoptedVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.vm_backup.reports import BeginVmBackup, ReportVmBackup, ReportVmBackupDeletion
+from girginosvm.features.vm_backup.scan_commands import ReportScan
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
@@ -67,6 +69,10 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportTask": lambda: ReportTask(vm="v", node=NODE, task=1),
     "ReportDiskChange": lambda: ReportDiskChange(vm="v", node=NODE, change=1, step="create"),
     "CommitDiskChange": lambda: CommitDiskChange(vm="v", node=NODE, change=1, is_current=True),
+    "BeginVmBackup": lambda: BeginVmBackup(vm="v", node=NODE, backup="b"),
+    "ReportVmBackup": lambda: ReportVmBackup(vm="v", node=NODE, backup="b"),
+    "ReportVmBackupDeletion": lambda: ReportVmBackupDeletion(backup="b", node=NODE),
+    "ReportScan": lambda: ReportScan(destination="d", node=NODE, scan=1),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
     "RunSchedule": lambda: RunSchedule(schedule="s", node=NODE),
     "ReportDiskSizes": lambda: ReportDiskSizes(vm="v", node=NODE, sizes=((0, 1),)),

@@ -37,6 +37,9 @@ UNNUMBERED = {
     "ReportTask",  # names the log index of its request
     "ReportReplicationAddress",  # is repeated until the database has it
     "ReportDiskChange",  # names its change and its step
+    "ReportVmBackup",  # names its backup
+    "ReportVmBackupDeletion",  # is sent by the only node that deletes the backup
+    "ReportScan",  # names the log index of its request
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe
     "ReportHaSettings",  # is repeated until the database has it

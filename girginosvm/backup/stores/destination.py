@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
 
 from girginosvm.backup.stores.directory import DirectoryFiles
-from girginosvm.backup.stores.files import PARTIAL_DIRECTORY, Files, TransferError, is_abandoned
+from girginosvm.backup.stores.files import PARTIAL_DIRECTORY, Files, TransferError, destination_failed, is_abandoned
 from girginosvm.backup.stores.rclone import RcloneFiles
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.backup.destinations import DestinationSpec, FileKind, Store
-from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.errors import disk_error
 from girginosvm.core.texts.phrases import phrase
 
 T = TypeVar("T")
@@ -144,14 +144,7 @@ class Destination:
                 delay_s = retry_delay_s(failures, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
                 left_s = deadline - time.monotonic()
                 if error.is_permanent or left_s <= 0 or self._closed.wait(min(delay_s, left_s)):
-                    raise self._to_problem(error) from error
-
-    def _to_problem(self, error: TransferError) -> HostError:
-        if error.is_full:
-            detail = phrase("destination {name} is full: {reason}", name=self._name, reason=error)
-            return HostError("destination-full", detail, hint=phrase("free space there, or keep fewer backups"))
-        detail = phrase("cannot use destination {name}: {reason}", name=self._name, reason=error)
-        return HostError("destination-failed", detail, hint=f"girginosvm backup destination test {self._name}")
+                    raise destination_failed(self._name, error) from error
 
 
 class _DownloadedFile(io.BufferedWriter):

@@ -6,7 +6,9 @@ import secrets
 import time
 from typing import BinaryIO, Final, Protocol
 
+from girginosvm.core.errors import HostError
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 # Files are written in this directory of the destination, and get their name when they are complete.
 PARTIAL_DIRECTORY: Final = "partial"
@@ -21,6 +23,14 @@ class TransferError(Exception):
         super().__init__(reason)
         self.is_full = is_full
         self.is_permanent = is_permanent
+
+
+def destination_failed(name: str, reason: Message | str | Exception) -> HostError:
+    """Return the error for a destination that cannot be used."""
+    if isinstance(reason, TransferError) and reason.is_full:
+        detail = phrase("destination {name} is full: {reason}", name=name, reason=reason)
+        return HostError("destination-full", detail, hint=phrase("free space there, or keep fewer backups"))
+    return HostError("destination-failed", phrase("cannot use destination {name}: {reason}", name=name, reason=reason))
 
 
 class Files(Protocol):

@@ -61,6 +61,11 @@ class DestinationSpec(DestinationSettings, frozen=True, kw_only=True):
     name: str
     secrets: dict[str, str] = {}
 
+    @property
+    def settings(self) -> DestinationSettings:
+        """The part without ID, name and secrets."""
+        return DestinationSettings(**{name: getattr(self, name) for name in DestinationSettings.__struct_fields__})
+
     def __repr__(self) -> str:
         return f"DestinationSpec({self.name})"
 

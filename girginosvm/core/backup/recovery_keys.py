@@ -74,7 +74,7 @@ def _checked(characters: str) -> str:
 
 
 def _invalid(detail: Message) -> Invalid:
-    return Invalid("recovery-key-invalid", detail, errors=(field_error("/key", detail),))
+    return Invalid("recovery-key-invalid", detail, errors=(field_error("/recovery_key", detail),))
 
 
 def _five_bit_groups(number: int, count: int) -> list[int]:

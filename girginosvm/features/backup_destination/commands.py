@@ -15,13 +15,11 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup_destination import records
 from girginosvm.features.backup_destination.service import DestinationRef
 from girginosvm.state import removals
-from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 
-def require_free_name(db: Database, name: str, destination: str) -> None:
-    """Raise Conflict ``name-taken`` if another destination has this name."""
-    if db.one("SELECT 1 FROM destination WHERE name = ? AND id != ?", (name, destination)):
+def _require_free_name(tx: Tx, name: str, destination: str) -> None:
+    if tx.one("SELECT 1 FROM destination WHERE name = ? AND id != ?", (name, destination)):
         detail = phrase("there is already a destination {name}", name=name)
         raise Conflict("name-taken", detail, errors=(field_error("/name", detail),))
 
@@ -43,7 +41,7 @@ class StoreDestination(Command, frozen=True, kw_only=True):
     secrets: Annotated[dict[str, str], field("Passwords and keys.", secret="seal")] = {}
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        require_free_name(tx, self.name, self.id)
+        _require_free_name(tx, self.name, self.id)
         settings = msgspec.json.encode(self.settings).decode()
         secrets = msgspec.json.encode(self.secrets, order="sorted").decode()
         if self.id:
@@ -73,6 +71,7 @@ class StoreDestination(Command, frozen=True, kw_only=True):
     summary="Remove a destination; the files there are not deleted",
     audit="remove destination {destination}",
     response=dict[str, str],
+    destructive=True,
     levels=(3,),
 )
 class RemoveDestination(Command, frozen=True, kw_only=True):

@@ -47,6 +47,7 @@ class StoredKey(Record, frozen=True, kw_only=True):
     """A recovery key. New backups use the current one."""
 
     id: str
+    created_index: int
     sealed_text: str
     is_current: bool
     origin: KeyOrigin

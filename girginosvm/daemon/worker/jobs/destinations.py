@@ -1,0 +1,82 @@
+"""Tries destinations."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from pathlib import Path
+from typing import Final
+
+from girginosvm.backup.stores import Destination, open_destination
+from girginosvm.backup.stores.directory import create_marker, is_on_network
+from girginosvm.backup.stores.files import TransferError, destination_failed
+from girginosvm.backup.stores.rclone_server import resolve_server
+from girginosvm.backup.stores.rclone_settings import port_of
+from girginosvm.core.backup.destination_jobs import HostKey, ReadHostKey, TriedDestination, TryDestination
+from girginosvm.core.backup.destinations import DestinationSpec
+from girginosvm.core.backup.jobs import ReportProgress
+from girginosvm.core.texts.phrases import phrase
+
+_TEST_BYTES: Final = 64 * 1024
+_CONNECT_TIMEOUT_S: Final = 10
+# The order of rclone before 1.63, which cannot be told the type of the pinned key.
+_KEY_ALGORITHMS: Final = (
+    *(f"ecdsa-sha2-nistp{bits}" for bits in (256, 384, 521)),
+    *("rsa-sha2-512", "rsa-sha2-256", "ssh-rsa", "ssh-ed25519"),
+)
+
+
+def try_destination(job: TryDestination, progress: ReportProgress) -> TriedDestination:
+    """Do all that a backup does with files, without retries."""
+    spec = job.destination
+    is_shared = spec.kind == "local" and _prepare_directory(spec, creates_marker=job.creates_marker)
+    with open_destination(spec, retry_s=0) as destination:
+        if not _keeps_files(destination):
+            raise destination_failed(spec.name, phrase("a file that was written there cannot be read back unchanged"))
+    return TriedDestination(is_shared)
+
+
+def _prepare_directory(spec: DestinationSpec, *, creates_marker: bool) -> bool:
+    """Return whether the directory is on a network file system. The empty mount point of one never gets a marker."""
+    try:
+        mounts = Path("/proc/self/mounts").read_text(errors="surrogateescape")
+        is_shared = is_on_network(Path(spec.path).resolve(), mounts)
+        if creates_marker and (is_shared or not spec.shared):
+            create_marker(Path(spec.path))
+    except OSError as error:
+        raise destination_failed(spec.name, f"{spec.path}: {error.strerror}") from error
+    return is_shared
+
+
+def _keeps_files(destination: Destination) -> bool:
+    name, data = f"girginosvm-test-{secrets.token_hex(8)}", secrets.token_bytes(_TEST_BYTES)
+    destination.write(name, data)
+    try:
+        is_listed = destination.list_files("").get(name) == len(data)
+        return is_listed and destination.read(name) == data and destination.read(name, 1000, 24) == data[1000:1024]
+    finally:
+        destination.delete(name)
+
+
+def read_host_key(job: ReadHostKey, progress: ReportProgress) -> HostKey:
+    """Return the host key of an SFTP server."""
+    import asyncssh  # other jobs do not need it
+
+    spec = job.destination
+
+    async def read() -> asyncssh.SSHKey | None:
+        resolve_server(spec.host)
+        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+            return await asyncssh.get_server_host_key(
+                spec.host, port_of(spec), server_host_key_algs=_KEY_ALGORITHMS, config=None
+            )
+
+    try:
+        key = asyncio.run(read())
+    except TimeoutError:
+        raise destination_failed(spec.name, phrase("no answer within {seconds} s", seconds=_CONNECT_TIMEOUT_S)) from None
+    except (OSError, asyncssh.Error, TransferError) as error:
+        raise destination_failed(spec.name, error) from error
+    if key is None:
+        raise destination_failed(spec.name, phrase("the server does not have the pinned host key"))
+    return HostKey(" ".join(key.export_public_key().decode().split()[:2]))

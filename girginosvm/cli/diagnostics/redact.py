@@ -18,6 +18,7 @@ _HASH: Final = re.compile(r"\b[0-9a-f]{64}\b")
 _KEY_BLOCK: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.S)
 _PATTERNS: Final = (
     re.compile(r"sealed:\d+:[A-Za-z0-9+/=]+"),
+    re.compile(r"(?i)AGE-SECRET-KEY-1[A-Z0-9]+"),
     re.compile(r"\$(?:argon2[a-z]*|2[aby]|5|6|y)\$[^\s\"'<]+"),
     re.compile(r"\b(?:ops|gvm)-[A-Za-z0-9_\-]{40,}={0,2}"),
     re.compile(r"(?i)(?<=\bbearer )[A-Za-z0-9_\-.~+/=]{8,}"),

@@ -21,7 +21,30 @@ def result_notes(command: str, result: Any) -> list[str]:
         ]
     if command == "cluster restored":
         return _restore_notes(result)
+    if command.startswith("backup destination ") and "nodes" in result:
+        return _destination_notes(result)
+    if command == "backup key rotate":
+        return ["New backups use the new key. Keep the older one too. Now save the new one: girginosvm backup key show"]
+    if command == "backup key show" and not result.get("confirmed"):
+        return ["Keep this key outside the cluster. Then type it from your copy: girginosvm backup key confirm"]
     return []
+
+
+def _destination_notes(result: dict[str, Any]) -> list[str]:
+    notes = []
+    if failed := ", ".join(node["node"] for node in result["nodes"] if not node["ok"]):
+        notes.append(
+            f"Warning: the destination was stored, but these nodes cannot use it: {failed}. Correct that, then run: "
+            f"girginosvm backup destination test {result['name']}"
+        )
+    if result.get("own_disk"):
+        notes.append(
+            "Warning: this directory is on the node's own disk. Its backups are lost with the node, and other nodes "
+            "cannot restore from it."
+        )
+    if not result.get("key_confirmed"):
+        notes.append("No backup can be restored without the recovery key. Save it now: girginosvm backup key show")
+    return notes
 
 
 def _restore_notes(result: dict[str, Any]) -> list[str]:

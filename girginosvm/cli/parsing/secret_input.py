@@ -13,7 +13,16 @@ from typing import Final
 from girginosvm.cli.errors import usage_error
 from girginosvm.core.parsing import text
 
-_SECRET_FLAGS: Final = ("--token", "--password", "--admin-password", "--passphrase", "--eab-hmac-key")
+_SECRET_FLAGS: Final = (
+    "--token",
+    "--password",
+    "--admin-password",
+    "--passphrase",
+    "--eab-hmac-key",
+    "--secret-key",
+    "--client-secret",
+    "--key",
+)
 _SECRET_VARIABLES: Final = ("GIRGINOSVM_API_TOKEN", "GIRGINOSVM_TOKEN", "GIRGINOSVM_ADVERTISE_PANEL_TOKEN")
 _MIN_HIDDEN_LENGTH: Final = 4  # removing shorter texts would damage unrelated words
 
@@ -26,19 +35,27 @@ def read_file(name: str) -> str:
     return text.decode_text(buffer.read()) if buffer is not None else sys.stdin.read()
 
 
-def read_line(name: str, option: str) -> str:
-    """Return the only line of a file with a secret.
+def read_lines(name: str, option: str) -> str:
+    """Return the text of a file with a secret.
 
     Errors contain neither the content nor the file name, which may be the secret itself, given by mistake.
     """
-    source = "standard input" if name == "-" else "the file"
     try:
-        line = read_file(name).rstrip("\n")
+        return read_file(name).rstrip("\n")
     except OSError as error:
         hint = f"to give the value itself: {option.removesuffix('-file')}"
         raise usage_error(f"cannot read the file given with {option}: {error.strerror}", hint) from None
     except text.NotText as error:
-        raise usage_error(f"{option}: {source} is {error}") from None
+        raise usage_error(f"{option}: {_source(name)} is {error}") from None
+
+
+def _source(name: str) -> str:
+    return "standard input" if name == "-" else "the file"
+
+
+def read_line(name: str, option: str) -> str:
+    """Return the only line of a file with a secret, as ``read_lines`` does."""
+    line, source = read_lines(name, option), _source(name)
     if not line or "\n" in line:
         raise usage_error(f"{option}: {source} {'has several lines' if line else 'is empty'}; expected one line")
     return line

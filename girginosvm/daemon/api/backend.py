@@ -47,6 +47,7 @@ from girginosvm.features.membership.service import check_token_still_valid, memb
 from girginosvm.features.node.queries import ShowHealth
 from girginosvm.features.operation.queries import ShowOperation
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.user_commands import handling_request
 from girginosvm.http.backend import Caller, RedeemedTicket, Result, Upload
 from girginosvm.hypervisor.storage.mirror_catalogue import list_images
 
@@ -132,7 +133,7 @@ class ApiBackend:
         self._membership = services.membership
         self._handlers = request_handlers(services, context)
         for kind, handler in REGISTRY.handlers(AgentRequest).items():
-            self._handlers[kind] = _without_key(partial(self._run_feature_handler, handler))
+            self._handlers[kind] = partial(self._run_feature_handler, handler)
         self._consoles = Consoles(context, executor.execute)
         self._handlers[CreateConsoleTicket] = _without_key(self._create_ticket)
         self._uploads = uploads
@@ -262,10 +263,20 @@ class ApiBackend:
         request = await self._executor.authorize_and_resolve(request, caller.actor)
         return Result(value=await self._consoles.create_ticket(request, caller))
 
-    async def _run_feature_handler(self, handler: Any, request: AgentRequest, caller: Caller) -> Result:
-        if caller.actor is None:
+    async def _run_feature_handler(
+        self, handler: Any, request: AgentRequest, caller: Caller, *, idempotency_key: str, reason: str
+    ) -> Result:
+        if (actor := caller.actor) is None:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
-        value = await handler(self._context, await self.authorize(request, caller.actor), caller.actor)
+
+        async def propose(command: Command) -> Any:
+            result = await self._executor.execute(
+                command, actor.through_node(), idempotency_key=idempotency_key, reason=reason, original=request
+            )
+            return result.value
+
+        with handling_request(propose):
+            value = await handler(self._context, await self.authorize(request, actor), actor)
         return Result(value=value, index=self._applied_index.index)
 
     @contextlib.contextmanager

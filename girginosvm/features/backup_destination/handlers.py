@@ -1,4 +1,4 @@
-"""Adds, changes and tests destinations. A worker contacts them, since the agent may not write outside its directories."""
+"""Adds, changes and tests destinations. A worker contacts them: the agent may write only its own directories."""
 
 from __future__ import annotations
 
@@ -113,7 +113,9 @@ async def _confirmed_host_key(context: NodeContext, spec: DestinationSpec) -> st
         return key
     detail = phrase("confirm the host key of {host}: its fingerprint is {key}", host=spec.host, key=fingerprint)
     if spec.host_key:
-        detail = phrase("{host} presents the host key {key}, not the one that you gave", host=spec.host, key=fingerprint)
+        detail = phrase(
+            "{host} presents the host key {key}, not the one that you gave", host=spec.host, key=fingerprint
+        )
     hint = phrase(
         "if `ssh-keygen -lf /etc/ssh/ssh_host_{type}_key.pub` shows the same on the server, add --host-key {key}",
         type=_KEY_FILES.get(key.split()[0], "ecdsa"),
@@ -133,7 +135,9 @@ async def _run(context: NodeContext, spec: DestinationSpec, job: Job[R]) -> R:
 
 
 async def _propose(spec: DestinationSpec) -> str:
-    result = await propose_as_user(StoreDestination(id=spec.id, name=spec.name, settings=spec.settings, secrets=spec.secrets))
+    result = await propose_as_user(
+        StoreDestination(id=spec.id, name=spec.name, settings=spec.settings, secrets=spec.secrets)
+    )
     return str(result["destination"])
 
 

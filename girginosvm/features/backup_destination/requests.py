@@ -46,9 +46,9 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
         _File | None, field("gdrive: key of a service account, JSON.", secret="seal", file="service-account")
     ] = None
     shared_drive: Annotated[_Text | None, field("gdrive: ID of a shared drive.")] = None
-    ca_cert: Annotated[
-        _File | None, field("ftp, s3, webdav: certificate of the server's CA, PEM.", file="ca-cert")
-    ] = None
+    ca_cert: Annotated[_File | None, field("ftp, s3, webdav: certificate of the server's CA, PEM.", file="ca-cert")] = (
+        None
+    )
     insecure: Annotated[
         bool | None, field("ftp, s3, webdav: connect without TLS. Others can then read the credentials.")
     ] = None

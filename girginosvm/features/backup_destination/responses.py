@@ -51,7 +51,7 @@ class DestinationAccess(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CheckedDestination(msgspec.Struct, frozen=True, kw_only=True):
-    """A destination with the result of each node. ``key_confirmed``: an administrator has a copy of the recovery key."""
+    """A destination with the result of each node. ``key_confirmed``: a copy of the recovery key is confirmed."""
 
     id: str
     name: str

@@ -178,7 +178,9 @@ def _private_key(text: str) -> str:
     try:
         load(pem.encode(), None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise ValueError(phrase("expected a private key in the format of OpenSSH or PEM, without a passphrase")) from None
+        raise ValueError(
+            phrase("expected a private key in the format of OpenSSH or PEM, without a passphrase")
+        ) from None
     return pem
 
 

@@ -74,7 +74,9 @@ def read_host_key(job: ReadHostKey, progress: ReportProgress) -> HostKey:
     try:
         key = asyncio.run(read())
     except TimeoutError:
-        raise destination_failed(spec.name, phrase("no answer within {seconds} s", seconds=_CONNECT_TIMEOUT_S)) from None
+        raise destination_failed(
+            spec.name, phrase("no answer within {seconds} s", seconds=_CONNECT_TIMEOUT_S)
+        ) from None
     except (OSError, asyncssh.Error, TransferError) as error:
         raise destination_failed(spec.name, error) from error
     if key is None:

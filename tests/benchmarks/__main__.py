@@ -13,6 +13,7 @@ import tempfile
 from pathlib import Path
 
 from tests.benchmarks import (
+    center_backup,
     cluster_load,
     compiled_build,
     failover,
@@ -58,7 +59,7 @@ BENCHMARKS = {
     "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
-    "backup": "backup and restore of a disk, beside restic and borg",
+    "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs",
 }
 
 
@@ -101,6 +102,7 @@ def main() -> int:
             ("warm", warm_standby),
             ("firewall", firewall),
             ("backup", vm_backup),
+            ("backup", center_backup),
         ):
             if name in selected:
                 module.measure()

@@ -22,6 +22,8 @@ import pytest
 from girginosvm.hypervisor import drivers
 from girginosvm.hypervisor.failpoints import failpoint_names
 from tests.integration.test_acme import ACME_FAILPOINTS
+from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
+from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
@@ -96,6 +98,8 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,
         *MIGRATION_FAILPOINTS,
+        *CENTER_BACKUP_FAILPOINTS,
+        *RESTORE_FAILPOINTS,
         *RECOVERY_FAILPOINTS,
         *DATABASE_LOSS_FAILPOINTS,
     )

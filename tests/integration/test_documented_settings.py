@@ -74,6 +74,8 @@ def samples(root: Path) -> Values:
         "journal_compact_entries": 100,
         "event_days": 30,
         "operation_days": 0,
+        "center_backup_keep": 7,
+        "center_backup_delay": 600,
         "ha_vm_live": True,
         "stale_after": 30,
         "ha_dead_after": "5s",

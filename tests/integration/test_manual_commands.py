@@ -70,6 +70,10 @@ girginosvm image rm   debian-12
 girginosvm storage pool list
 girginosvm storage pool add  --name fast --path /var/lib/girginosvm/storage
 girginosvm storage disk list
+girginosvm backup destination add s3-prod --kind local --path $(mktemp -d -p $GIRGINOSVM_ROOT)
+girginosvm-center backup run     --destination s3-prod
+girginosvm-center backup list
+girginosvm-center restore        /var/backups/center-2026-05-18.tar.zst
 girginosvm doctor                                # full health bundle
 girginosvm quorum                                # witness reachability
 """
@@ -78,11 +82,11 @@ EXPECTED_FAILURES = {
     "girginosvm membership join": (2, "(join-token-unreadable)"),
     "girginosvm membership drain": (10, "(last-member)"),
     "girginosvm image pull": (2, "(mirror-missing)"),
+    "girginosvm-center restore": (4, "(backup-missing)"),
     "girginosvm doctor": (1, ""),
     "girginosvm vm migrate": (4, "(node-missing)"),
 }
 PLANNED = r"""
-girginosvm-center backup run     --destination s3-prod
 girginosvm update check
 girginosvm run-script ovmf-refresh               # encrypted scriptvault entry
 girginosvm dcim rack   add --site dc1 --row r1 --name R03 --units 47

@@ -64,6 +64,7 @@ from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
+from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
@@ -100,6 +101,7 @@ def record_log(engine: Engine) -> None:
         record_members,
         record_centers,
         record_recovery,
+        record_center_backups,
         record_expiry,
     )
     for record_section in sections:

@@ -1223,6 +1223,7 @@ export default {
   "checked.disk": "Disk space",
   "checked.certificate": "Certificates",
   "checked.center-certificate": "Certificate of the centers",
+  "checked.center-backup": "Backup of the center",
   "checked.cluster-key": "Cluster key",
   "checked.clock": "Clock",
   "checked.libvirt": "libvirt",

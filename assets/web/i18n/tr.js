@@ -1223,6 +1223,7 @@ export default {
   "checked.disk": "Disk alanı",
   "checked.certificate": "Sertifikalar",
   "checked.center-certificate": "Merkezlerin sertifikası",
+  "checked.center-backup": "Merkez yedeği",
   "checked.cluster-key": "Küme anahtarı",
   "checked.clock": "Saat",
   "checked.libvirt": "libvirt",

@@ -33,7 +33,6 @@ _PLANNED_COMMANDS: Final = (
 )
 # What this release cannot do, how users of other platforms ask for it, and what is possible instead.
 _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
-    ("backups", ("backup", "restore"), "back up the data from inside the guest"),
     ("pausing a VM", ("pause", "suspend", "resume", "hibernate"), "shut it down: {prog} vm stop VM"),
 )
 # Names that other platforms use, and that `aliases` does not accept: for whole commands, for their last word, and for

@@ -20,6 +20,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.quorum import collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
+from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
 from girginosvm.daemon.diagnostics.database_facts import read_tables
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
@@ -148,6 +149,7 @@ class Doctor:
             file_systems=filesystem_facts(self._config),
             certificates=certificate_facts(self._config.path("pki"), now_ms),
             center_certificate=tables.center_certificate,
+            center_backup=await center_backup_facts(self._context),
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
             ports=self._check_ports(status, tables.center_bind),
             pools=tables.pools,

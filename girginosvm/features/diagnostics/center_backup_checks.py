@@ -21,5 +21,7 @@ def check_center_backup(facts: Facts) -> list[Check]:
         is_due = backup.cluster_age_hours >= _MAX_AGE_HOURS
         return [check_result("center backup", "warn", "center-backup.none", "center-backup")] if is_due else []
     if backup.age_hours >= _MAX_AGE_HOURS:
-        return [check_result("center backup", "warn", "center-backup.old", "center-backup", days=backup.age_hours // 24)]
+        return [
+            check_result("center backup", "warn", "center-backup.old", "center-backup", days=backup.age_hours // 24)
+        ]
     return [check_result("center backup", "ok", "center-backup.age", hours=backup.age_hours)]

@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.features.diagnostics import cluster_checks as cluster
 from girginosvm.features.diagnostics import node_checks as node
+from girginosvm.features.diagnostics.center_backup_checks import check_center_backup
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
@@ -24,6 +25,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_certificates,
     cluster.check_center_certificate,
     cluster.check_cluster_key,
+    check_center_backup,
     cluster.check_clock,
     node.check_hypervisor,
     node.check_selinux,

@@ -193,6 +193,13 @@ class OrphanDomain(msgspec.Struct, frozen=True):
     expected_node: str  # "" if the cluster does not know the VM
 
 
+class CenterBackup(msgspec.Struct, frozen=True):
+    """The age of the newest backup of the center, which is None if there is none, and that of the cluster."""
+
+    age_hours: int | None
+    cluster_age_hours: int
+
+
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that was collected on one node."""
 
@@ -207,6 +214,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     file_systems: tuple[FileSystem, ...] = ()
     certificates: tuple[Certificate, ...] = ()
     center_certificate: CenterCertificate | None = None
+    center_backup: CenterBackup | None = None
     cluster_key_days: int | None = None
     old_keys: tuple[str, ...] = ()  # removed nodes whose keys are still accepted
     old_keys_wait: tuple[str, ...] = ()  # members that do not have the new keys yet

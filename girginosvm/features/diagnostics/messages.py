@@ -76,6 +76,9 @@ MESSAGES: Final = {
     "center.problem": "{why}",
     "center.ok": "the certificate of the centers expires in {days} days",
     "key.old": "keys of removed nodes are still accepted ({names}): {waits} has not received the new keys yet",
+    "center-backup.none": "the center has no backup",
+    "center-backup.old": "the newest backup of the center is {days} days old",
+    "center-backup.age": "the newest one is {hours} h old",
     "key.age": "last changed {days} days ago",
     "clock.ok": "the clocks of all other nodes ({count}) differ by less than {seconds} s",
     "clock.log": "the cluster's time is {minutes} min ahead of this node's clock. Either this clock is slow, or a "
@@ -165,6 +168,7 @@ MESSAGES: Final = {
 
 # Mostly commands, so that little has to be translated.
 ADVICE: Final = {
+    "center-backup": "make one now, and see the reason if that fails: girginosvm backup run",
     "agent": "systemctl status girginosvm girginosvm-raft; journalctl -u girginosvm -u girginosvm-raft",
     "raft": "journalctl -u girginosvm-raft -n 50",
     "raft.removed": "girginosvm explain member-gone; to keep its VMs managed: girginosvm membership join --center URL "

@@ -21,6 +21,7 @@ LEFT_OUT = {
         *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),
         *("OrderLead", "ReportRelease", "RaiseLevel", "ReportVoters"),
     },
+    "a backup of the center concerns no VM": {"center_backup"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},
     "it changes no VM, only where a new one is placed or which address it gets": {

@@ -39,7 +39,9 @@ class RunPolicy(Command, frozen=True, kw_only=True):
 
 @pytest.fixture
 def engine() -> Iterator[Engine]:
-    with closing(Engine(Registry((*REGISTRY.features, Feature(name="test", actions=(RunPolicy,))), is_tested=True))) as engine:
+    with closing(
+        Engine(Registry((*REGISTRY.features, Feature(name="test", actions=(RunPolicy,))), is_tested=True))
+    ) as engine:
         engine.furnish()
         yield engine
 
@@ -68,7 +70,9 @@ def test_restore_ends_work_and_pauses_deletions(engine: Engine) -> None:
         complete(engine, engine.run(RunPolicy(policy="nightly")))
     engine.run(BackUpCenter())
     engine.run(ReportLocalArchives(node=NODE, archives=(archive_facts("center-2026-05-18.tar.zst"),)))
-    engine.run(RestoreCluster(member="new", name="new", restore="1", backup="b", backup_at_ms=1, backup_index=1), node="new")
+    engine.run(
+        RestoreCluster(member="new", name="new", restore="1", backup="b", backup_at_ms=1, backup_index=1), node="new"
+    )
     assert states(engine) == ["ready"] * 3
     backup = engine.run(RunPolicy(policy="nightly"), node="new")
     engine.run(ReportCenterBackup(backup=backup, state="running", archive=archive_facts("")), node="new")
@@ -111,6 +115,8 @@ def test_daily_backup_is_due_once_a_day_and_survives_a_wrong_clock() -> None:
     ("age_hours", "cluster_age_hours", "expected"),
     [(None, 47, []), (None, 48, ["warn"]), (47, 100, ["ok"]), (48, 100, ["warn"])],
 )
-def test_doctor_warns_of_an_old_or_missing_backup(age_hours: int | None, cluster_age_hours: int, expected: list[str]) -> None:
+def test_doctor_warns_of_an_old_or_missing_backup(
+    age_hours: int | None, cluster_age_hours: int, expected: list[str]
+) -> None:
     results = check_center_backup(Facts(center_backup=CenterBackup(age_hours, cluster_age_hours)))
     assert [result.state for result in results] == expected

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import hashlib
 import json
+import os
+import subprocess
+import sys
 import uuid
 from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +27,7 @@ from girginosvm.hypervisor.libvirt.host import LibvirtHost
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver
 from tests.support.lab.lab_host import LabHost
 
+REPO = Path(__file__).parents[2]
 DISK_BYTES = 8 * MIB
 Ranges = list[tuple[int, int]]
 
@@ -173,3 +180,21 @@ class QemuExportHost(ExportHost):
     async def restart_agent(self) -> None:
         await self.drivers.close()
         self.drivers = LibvirtHost(self.lab_host.uri, self.runtime, root=str(self.lab_host.root))
+
+
+@contextlib.asynccontextmanager
+async def other_agent(node: QemuExportHost, request: ExportSpec, **environment: str) -> AsyncIterator[Any]:
+    """Begin an export in a process that is killed at the end of the block."""
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", "tests.drivers.export_process", node.lab_host.uri, node.runtime),
+        msgspec.json.encode(request),
+        stdout=subprocess.PIPE,
+        cwd=REPO,
+        env=os.environ | environment,
+    )
+    try:
+        yield process
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await process.wait()

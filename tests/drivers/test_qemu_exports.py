@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import random
-import subprocess
-import sys
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,17 +14,16 @@ import libvirt
 import msgspec
 import pytest
 
-from girginosvm.core.backup.exports import Export, ExportSpec, NbdExport
+from girginosvm.core.backup.exports import Export, NbdExport
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.backup.reader import open_disk
 from tests.drivers.domain_drivers import MIB, wait_until
-from tests.drivers.export_hosts import DISK_BYTES, QemuExportHost, changes_of, checksum, read_backup
+from tests.drivers.export_hosts import DISK_BYTES, QemuExportHost, changes_of, checksum, other_agent, read_backup
 
 pytestmark = pytest.mark.host
-REPO = Path(__file__).parents[2]
 
 
 @pytest.fixture
@@ -35,24 +31,6 @@ async def node(host: Any) -> AsyncIterator[QemuExportHost]:
     node = QemuExportHost(host)
     yield node
     await node.close()
-
-
-@contextlib.asynccontextmanager
-async def other_agent(node: QemuExportHost, request: ExportSpec, **environment: str) -> AsyncIterator[Any]:
-    """Begin an export in a process that is killed at the end of the block."""
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "tests.drivers.export_process", node.lab_host.uri, node.runtime),
-        msgspec.json.encode(request),
-        stdout=subprocess.PIPE,
-        cwd=REPO,
-        env=os.environ | environment,
-    )
-    try:
-        yield process
-    finally:
-        if process.returncode is None:
-            process.kill()
-        await process.wait()
 
 
 async def test_linked_clone_with_a_snapshot_is_read_with_its_image_and_without_what_was_discarded(
@@ -76,6 +54,7 @@ async def test_linked_clone_with_a_snapshot_is_read_with_its_image_and_without_w
     assert node.leftovers() == []
 
 
+@pytest.mark.soak
 async def test_chain_of_backups_is_right_while_the_guest_never_stops_writing(node: QemuExportHost) -> None:
     """Each incremental backup is compared with a complete read of the same export."""
     vm, choices = await node.create_vm(), random.Random(2)
@@ -104,6 +83,7 @@ async def test_chain_of_backups_is_right_while_the_guest_never_stops_writing(nod
     assert writer.cancel()
 
 
+@pytest.mark.soak
 async def test_ranges_beyond_32_bits_are_found(node: QemuExportHost) -> None:
     vm = await node.create_vm()
     await node.drivers.devices.grow_disk(vm.id, vm.disks[0], 9 * GIB + 512)
@@ -135,6 +115,7 @@ async def test_scratch_grows_with_overwritten_data_and_only_root_reaches_the_soc
     assert (node.leftovers(), await node.bitmaps(vm)) == ([], [])
 
 
+@pytest.mark.soak
 async def test_export_outlasts_a_restart_of_libvirtd(node: QemuExportHost) -> None:
     vm, exports = await node.create_vm("qcow2", "raw"), node.drivers.disk_exports
     await node.back_up(vm, "one")
@@ -154,6 +135,7 @@ async def test_export_outlasts_a_restart_of_libvirtd(node: QemuExportHost) -> No
     assert node.leftovers() == []
 
 
+@pytest.mark.soak
 async def test_job_that_another_program_has_aborted_is_not_intact_and_its_own_job_stays(node: QemuExportHost) -> None:
     vm = await node.create_vm()
     await node.back_up(vm, "one")
@@ -198,6 +180,7 @@ async def test_server_of_a_stopped_vm_ends_with_its_agent(node: QemuExportHost) 
     assert node.leftovers() == []
 
 
+@pytest.mark.soak
 async def test_begin_can_be_cancelled_at_any_moment(node: QemuExportHost) -> None:
     vm = await node.create_vm()
     vm = msgspec.structs.replace(vm, disks=(*vm.disks, await node.create_disk("vdb")))

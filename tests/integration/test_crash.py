@@ -21,6 +21,7 @@ import pytest
 
 from girginosvm.hypervisor import drivers
 from girginosvm.hypervisor.failpoints import failpoint_names
+from tests.drivers.test_frozen_exports import FREEZE_FAILPOINTS
 from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
@@ -92,6 +93,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *FIRMWARE_FAILPOINTS,
         *WARM_STANDBY_FAILPOINTS,
         *PROBE_FAILPOINTS,
+        *FREEZE_FAILPOINTS,
         *BACKUP_FAILPOINTS,
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,

@@ -69,6 +69,7 @@ export default {
   "title.disk-brought": "Saklanan disk zaten listede",
   "title.disk-copy-failed": "Disk kopyalanamadı",
   "title.disk-deleting": "Disk siliniyor",
+  "title.disk-export-failed": "Disk yedekleme için okunamadı",
   "title.disk-full": "Disk dolu",
   "title.disk-missing": "Saklanan disk bulunamadı",
   "title.disk-outside-pools": "Bir disk depolama havuzlarının dışında",

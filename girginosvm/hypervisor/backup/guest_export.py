@@ -31,7 +31,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
-from girginosvm.hypervisor.libvirt.monitor import block_nodes, has_backup_job, job_socket, monitor, path_of
+from girginosvm.hypervisor.qemu_monitor import block_nodes, has_backup_job, job_socket, monitor, path_of
 
 _CHANGES: Final = "girginosvm-changes"  # the copy of a bitmap that is exported
 _ABORT_TIMEOUT_S: Final = 60

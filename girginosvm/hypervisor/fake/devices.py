@@ -134,7 +134,7 @@ class FakeVolumes:
         if is_hidden(self._state, path):
             return
         if lvm_names(path)[0] and path in BackupJobs(self._state).served_paths():
-            raise HostError("volume-failed", f"Logical volume {path} in use")
+            raise HostError("program-failed", f"Logical volume {path} in use")
         with self._state.edit("volumes") as volumes:
             volumes.pop(path, None)
         for section in ("replica_data", "thin_volumes", "allocated", "bases"):

@@ -24,10 +24,10 @@ from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
 from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, end_warm_standby, remove_definition
 from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
-from girginosvm.hypervisor.libvirt.monitor import job_socket
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
+from girginosvm.hypervisor.qemu_monitor import job_socket
 
 # Both hosts name the sockets of QEMU alike, so this directory is the same in every environment.
 SOCKET_DIRECTORY: Final = Path("/run/girginosvm/vm")

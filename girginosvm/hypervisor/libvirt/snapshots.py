@@ -27,10 +27,10 @@ from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, s
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_running
-from girginosvm.hypervisor.libvirt.monitor import block_nodes, job_socket, monitor
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
+from girginosvm.hypervisor.qemu_monitor import block_nodes, job_socket, monitor
 from girginosvm.hypervisor.storage import qemu_img
 
 _TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest

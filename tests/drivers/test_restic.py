@@ -53,7 +53,7 @@ class Backups:
     def verify(self):
         findings = verification.examine(self.store, PASSWORD, self.checksums)
         assert findings.complaint
-        return verification.repair(self.store, PASSWORD, self.checksums, findings)
+        return verification.repair(self.store, PASSWORD, self.checksums, findings.broken_packs)
 
 
 @pytest.fixture

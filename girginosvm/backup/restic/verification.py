@@ -48,9 +48,9 @@ def examine(
     return Findings(repository.find_incomplete(snapshots, broken), broken, complaint)
 
 
-def repair(store: Store, password: str, snapshots: Collection[str], findings: Findings) -> list[str]:
+def repair(store: Store, password: str, snapshots: Collection[str], broken_packs: Collection[str]) -> list[str]:
     """Repair the repository, and return the snapshots that stay damaged. A broken pack has intact chunks, too."""
-    program.repair(store, password, findings.broken_packs)
+    program.repair(store, password, broken_packs)
     return Repository.open(store, password).find_incomplete(snapshots)
 
 

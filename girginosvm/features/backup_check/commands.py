@@ -9,7 +9,7 @@ from girginosvm.state.tx import Tx
 @action(
     "POST /v1/vm-backups/{backup}/verify",
     cli="vm backup verify",
-    permission="vm_backup.verify",
+    permission="vmbackup.verify",
     summary="Read all data of a backup, and look for damage",
     audit="verify backup {backup}",
     response=BackupStarted,

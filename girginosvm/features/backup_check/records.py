@@ -76,3 +76,14 @@ def schedule_of(db: Database, site: Site) -> Schedule:
     if stored := db.load_one(Schedule, f"SELECT * FROM repository_schedule WHERE {_IS_SITE}", site):
         return stored
     return Schedule(due_at_ms=min((backup.taken_at_ms for backup in backups_at(db, site)), default=0) + WEEK_MS)
+
+
+def vms_with_damage(db: Database) -> tuple[str, ...]:
+    """Return the names of the first VMs that have damaged backups."""
+    return tuple(db.column("SELECT DISTINCT vm_name FROM vm_backup WHERE damage <> '' ORDER BY vm_name LIMIT 20"))
+
+
+def vms_with_failed_checks(db: Database) -> tuple[str, ...]:
+    """Return the names of the first VMs with a repository whose last check could not be completed."""
+    sql = "SELECT DISTINCT vm_name FROM repository_schedule JOIN vm_backup USING (destination, repository) WHERE failed"
+    return tuple(db.column(f"{sql} ORDER BY vm_name LIMIT 20"))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from girginosvm.core.action import Command, action
 from girginosvm.core.backup.check_jobs import PARTS, WHOLE
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import event_text, message
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup_check import service
@@ -30,7 +30,7 @@ OperationId = Annotated[str, field("ID of the operation.", max_length=64)]
 
 @action(
     "POST /v1/backup-checks",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Start the weekly check of a repository",
     audit="start the weekly check of {repository}",
     response=dict[str, str],
@@ -59,7 +59,7 @@ class StartWeeklyCheck(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/backup-checks/{check}/stage",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Begin a stage of the check of a repository",
     audit="begin a stage of check {check}",
     response=dict[str, str],
@@ -86,7 +86,7 @@ class BeginCheckStage(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/backup-checks/{check}/report",
-    permission="vm_backup.report",
+    permission="vmbackup.report",
     summary="Report the result of the check of a repository",
     audit="report check {check}",
     response=dict[str, str],
@@ -166,6 +166,6 @@ def _record_failure(tx: Tx, check: BackupCheck, failure: Failure) -> None:
     _log(tx, check, "vm.backup-check-failed", why=as_value(failure.detail, failure.message))
 
 
-def _log(tx: Tx, check: BackupCheck, kind: str, **values: object) -> None:
+def _log(tx: Tx, check: BackupCheck, kind: str, **values: str | int | list[Message]) -> None:
     backup, destination = get_backup(tx, check.backup), get_destination(tx, check.destination).name
     tx.event(kind, "vm", backup.vm, event_text(kind, name=backup.vm_name, destination=destination, **values))

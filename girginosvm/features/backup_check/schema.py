@@ -26,7 +26,7 @@ CREATE TABLE repository_schedule (
   PRIMARY KEY (destination, repository, place)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER backup_check_ended AFTER UPDATE OF state ON operation
-WHEN new.noun = 'vm_backup' AND new.state <> 'running' BEGIN
+WHEN new.kind = 'vm.backup-verify' AND new.state <> 'running' BEGIN
   DELETE FROM backup_check WHERE operation = new.id;
 END;
 CREATE TRIGGER repository_emptied AFTER DELETE ON vm_backup BEGIN

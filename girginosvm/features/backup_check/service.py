@@ -25,14 +25,16 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.vm_backup import service as backups
-from girginosvm.features.vm_backup.records import StoredBackup, find_run
+from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 _KIND: Final = "vm.backup-verify"
-_OTHER_READERS_SQL: Final = """SELECT 1 FROM backup_use u JOIN operation o ON o.id = u.operation
-  JOIN vm_backup b ON b.id = u.backup WHERE o.state = 'running' AND b.destination = ? AND b.repository = ?
-  AND o.id NOT IN (SELECT operation FROM backup_check) LIMIT 1"""
+_IS_IN_USE_SQL: Final = """SELECT 1 FROM vm_backup b WHERE destination = ?1 AND repository = ?2 AND (
+  deleter <> '' AND deleter NOT IN (SELECT node FROM node_away)
+  OR EXISTS (SELECT 1 FROM backup_run r WHERE r.vm = b.vm AND r.destination = ?1 AND attempts > 0)
+  OR EXISTS (SELECT 1 FROM backup_use u JOIN operation o ON o.id = u.operation
+    WHERE u.backup = b.id AND o.state = 'running' AND o.id NOT IN (SELECT operation FROM backup_check))) LIMIT 1"""
 
 
 def request_verification(tx: Tx, backup: str) -> backups.BackupStarted:
@@ -40,7 +42,7 @@ def request_verification(tx: Tx, backup: str) -> backups.BackupStarted:
     row = backups.get_usable_backup(tx, backup)
     if running := check_at(tx, site_of(tx, row)):
         detail = phrase("the backups of VM {name} at this destination are being verified", name=row.vm_name)
-        raise InUse("backup-in-use", detail, hint=f"girginosvm operation wait {running.operation}")
+        raise InUse("backup-in-use", detail, hint=f"girginosvm operation show {running.operation}")
     node = backups.choose_node(tx, row)
     if name := nodes.unreachable_name(tx, node):
         raise Conflict("node-unheard", phrase("node {name} is unreachable", name=name))
@@ -52,8 +54,8 @@ def start_check(tx: Tx, backup: StoredBackup, node: str, part: int, *, is_weekly
     operation = operations.start(
         tx,
         kind=_KIND,
-        resource="vm_backup",
-        subject_id=_subject_of(backup.id),
+        resource="vm-backup",
+        subject_id=backup.id,
         name=backup.vm_name,
         node=node,
         generation=tx.index,
@@ -69,14 +71,12 @@ def set_stage(tx: Tx, check: BackupCheck, stage: str, step: Message) -> None:
     """Record what a check does now. Each time that it begins to read counts as an attempt."""
     sql = "UPDATE backup_check SET stage = ?1, attempts = attempts + (?1 = 'reading') WHERE operation = ?2"
     tx.execute(sql, (stage, check.operation))
-    operations.set_step(tx, _subject_of(check.backup), step)
+    operations.set_step(tx, check.backup, step)
 
 
 def end_check(tx: Tx, check: BackupCheck, code: str = "", problem: str = "", why: Message | None = None) -> None:
     """End the operation of a check, as failed if there is a code. Its node then stops the worker."""
-    operations.finish(
-        tx, _subject_of(check.backup), check.created_index, code=code, problem=problem, problem_message=why
-    )
+    operations.finish(tx, check.backup, check.created_index, code=code, problem=problem, problem_message=why)
 
 
 def cancel_check(tx: Tx, operation: str) -> bool:
@@ -108,14 +108,4 @@ def weekly_node(db: Database, site: Site, now_ms: int) -> str:
 
 def is_in_use(db: Database, site: Site) -> bool:
     """Whether a backup, a restore or a deletion works in a repository."""
-    sql = "SELECT vm, max(deleter) AS deleter FROM vm_backup WHERE destination = ? AND repository = ?"
-    found = db.one(sql, site[:2])
-    if found is None or found["vm"] is None:
-        return False
-    run = find_run(db, found["vm"])
-    is_written = run is not None and run.attempts > 0 and run.destination == site.destination
-    return is_written or bool(found["deleter"]) or db.one(_OTHER_READERS_SQL, site[:2]) is not None
-
-
-def _subject_of(backup: str) -> str:
-    return operations.part_of(backup, "verify")
+    return bool(db.value(_IS_IN_USE_SQL, (site.destination, site.repository)))

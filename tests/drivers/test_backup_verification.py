@@ -31,7 +31,7 @@ def verify(node, backup):
 
 
 def findings(node):
-    return [check["code"] for check in node.call("GET", "/v1/health/full")["checks"] if "verification" in check["code"]]
+    return [check["code"] for check in node.call("GET", "/v1/doctor")["checks"] if "verification" in check["code"]]
 
 
 def test_a_changed_byte_is_found_and_the_next_backup_replaces_the_chunk(node):

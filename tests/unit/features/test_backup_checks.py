@@ -42,7 +42,7 @@ class Cluster(ReconcilerHarness):
         self.run(StoreRecoveryKey(id="k", text="key", origin="first"))
         names = {table: self.row(f"SELECT id FROM {table}")["id"] for table in ("network", "pool")}
         self.vm = self.run(CreateVm(name="web", image=image, memory_mb=64, **names))["vm"]
-        self.change("INSERT OR REPLACE INTO vm_seen (vm, node, generation) VALUES (?, ?, 1)", self.vm, NODE)
+        self.run(ReportVm(vm=self.vm, node=NODE, state="running", sequence=1, observed_generation=1))
         self.damaged, self.failing, self.meanwhile = set(), set(), {}
         self.context.workers.answers = dict.fromkeys((ExamineRepository, RepairRepository, PruneRepository), self._work)
 
@@ -158,7 +158,7 @@ async def test_no_weekly_check_begins(cluster, cause):
     if cause == "backup":
         cluster.begin_backup()
     elif cause == "restore of the center":
-        cluster.change(PAUSE)
+        cluster.change("INSERT INTO cluster_restore VALUES (1, 'id', 1, 'archive', 1, 1, 0, 1)")
     elif cause == "other node":
         cluster.engine.run(ReportNode(node="n2", name="h2", facts=FACTS), node="n2")
         cluster.change("UPDATE vm_backup SET node = 'n2'")

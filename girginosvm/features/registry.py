@@ -57,6 +57,7 @@ FEATURES: Final = (
     "cluster_restore",
     "vm_restore",
     "center_backup",
+    "backup_check",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -20,6 +20,7 @@ from girginosvm.features.vm_backup.scan_commands import ReportScan, ScanDestinat
 from girginosvm.features.vm_backup.vm_spec import load_spec
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
+from tests.support.recorded_backup_checks import record_backup_checks
 
 _AWAY = Failure("destination-failed", "the destination is away")
 
@@ -53,6 +54,7 @@ def record_vm_backups(log: LogRecorder) -> None:
         spec=load_spec(log.engine.reader, get_vm(log.engine.reader, vm)),
     )
     log.run(ReportVmBackup(**run, result=backup))
+    record_backup_checks(log, backup.id)
     begin()
     log.run(DestroyVm(vm=vm, purge=True, force=True))
     log.report_vm(vm, "gone", observed_generation=2)

@@ -1070,4 +1070,8 @@ export default {
   "cannot open the archive {name}": "{name} arşivi açılamıyor",
   "{path} exists, and has other content": "{path} zaten var ve içeriği farklı",
   "move that file away, and repeat the command": "o dosyayı başka yere taşıyıp komutu yineleyin",
+  "these operations verify backups there": "şu işlemler oradaki yedekleri doğruluyor",
+  "the backups of VM {name} at this destination are being verified": "{name} sanal makinesinin bu hedefteki yedekleri şu anda doğrulanıyor",
+  "{user} has cancelled the verification": "{user} doğrulamayı iptal etti",
+  "damaged backups of VM {name}: {count} of {total}": "{name} sanal makinesinin {total} yedeğinden {count} tanesi hasarlı",
 };

@@ -409,4 +409,7 @@ export default {
   "title.backup-in-use": "Yedek korumalı ya da kullanımda",
   "title.backup-cancelled": "Yedekleme iptal edildi",
   "title.backup-scratch-full": "Havuzda yedekleme için yeterli alan yok",
+  "title.backup-damaged": "Yedek hasarlı",
+  "title.repository-locked": "Yedek deposu kilitli",
+  "title.repository-key-wrong": "Kurtarma anahtarı yedek deposunu açmıyor",
 };

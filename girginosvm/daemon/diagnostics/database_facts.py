@@ -11,6 +11,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.ids import is_uuid
 from girginosvm.daemon.api import settings_token
 from girginosvm.features.auth import service as auth
+from girginosvm.features.backup_check import records as backup_checks
 from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster_restore.queries import count_missing
@@ -45,6 +46,8 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     replication_network: facts.ReplicationNetwork | None = None
     failover: facts.Failover | None = None
     vms_missing_since_restore: int | None = None
+    vms_with_damaged_backups: tuple[str, ...] = ()
+    vms_with_failed_backup_checks: tuple[str, ...] = ()
     failed_networks: tuple[facts.Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()
     oversized_firewalls: tuple[tuple[str, int], ...] = ()
@@ -79,6 +82,8 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             replication_network=replication_network_facts(reader, node, config.replication_address),
             failover=failover_facts(reader, host_stats.system_uuid()),
             vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
+            vms_with_damaged_backups=backup_checks.vms_with_damage(reader),
+            vms_with_failed_backup_checks=backup_checks.vms_with_failed_checks(reader),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             networks_without_dns=_networks_without_dns(reader, context),
             oversized_firewalls=oversized_firewalls(reader),

@@ -61,7 +61,8 @@ class CheckStages:
         """The backups that were made since the examination can be damaged, too."""
         async with self._stage("repairing") as (repository, backups):
             job = RepairRepository(repository=repository, snapshots=_snapshots(backups), broken_packs=broken_packs)
-            self._note_damage(backups, await self._context.workers.run(job))
+            damaged = await self._context.workers.run(job)
+        self._note_damage(backups, damaged)
         self._report = replace(self._report, is_repaired=bool(broken_packs))
 
     @contextlib.asynccontextmanager

@@ -7,6 +7,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup_check.service import cancel_check
 from girginosvm.features.migration.commands import CancelMigration
 from girginosvm.features.operation.records import Operation, find_operation
 from girginosvm.features.vm import tasks
@@ -76,7 +77,7 @@ def _cancel(tx: Tx, row: Operation) -> bool:
         return True
     if row.kind == backup_runs.KIND and row.state == "running":
         return backup_runs.cancel_by_user(tx, row.subject_id.partition("/")[0])
-    return tasks.request_cancellation(tx, row.id)
+    return cancel_check(tx, row.id) or tasks.request_cancellation(tx, row.id)
 
 
 def _hint(row: Operation) -> Message:

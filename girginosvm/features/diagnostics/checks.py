@@ -13,6 +13,7 @@ from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.diagnostics.responses import Check, State
 from girginosvm.features.diagnostics.restore_checks import check_restore
+from girginosvm.features.diagnostics.verification_checks import check_verification
 
 CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_agent,
@@ -42,6 +43,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_ports,
     node.check_operations,
     check_restore,
+    check_verification,
     cluster.check_nodes,
     cluster.check_releases,
     cluster.check_tokens,

@@ -230,6 +230,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     failover: Failover | None = None  # None: the cluster has no replicated disks
     fast_failover: FastFailover | None = None  # None: failover is off
     vms_missing_since_restore: int | None = None  # None: no restore of the center waits for its confirmation
+    vms_with_damaged_backups: tuple[str, ...] = ()
+    vms_with_failed_backup_checks: tuple[str, ...] = ()
     failed_networks: tuple[Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries

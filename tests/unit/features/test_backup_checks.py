@@ -179,7 +179,8 @@ async def test_backups_on_the_disk_of_another_node_are_not_taken_for_lost(tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("failing", "again"), [(ExamineRepository, [1, "prune"]), (RepairRepository, [WHOLE, "prune"]), (PruneRepository, [])]
+    ("failing", "again"),
+    [(ExamineRepository, [1, "prune"]), (RepairRepository, [WHOLE, "prune"]), (PruneRepository, [])],
 )
 async def test_a_failed_check_verifies_nothing_and_is_repeated(cluster, failing, again):
     backup = cluster.back_up()

@@ -58,6 +58,7 @@ FEATURES: Final = (
     "vm_restore",
     "center_backup",
     "backup_check",
+    "backup_policy",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

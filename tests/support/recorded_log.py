@@ -64,6 +64,7 @@ from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
+from tests.support.recorded_backup_policies import record_backup_policies
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
@@ -94,6 +95,7 @@ def record_log(engine: Engine) -> None:
         record_unmanaged_vms,
         record_vm_changes,
         record_guest_probes,
+        record_backup_policies,
         record_vm_backups,
         record_plans,
         record_processors,

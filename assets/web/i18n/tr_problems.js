@@ -412,4 +412,6 @@ export default {
   "title.backup-damaged": "Yedek hasarlı",
   "title.repository-locked": "Yedek deposu kilitli",
   "title.repository-key-wrong": "Kurtarma anahtarı yedek deposunu açmıyor",
+  "title.backup-policy-missing": "Böyle bir yedekleme ilkesi yok",
+  "title.backup-policy-paused": "Yedekleme ilkesi şu anda çalışmıyor",
 };

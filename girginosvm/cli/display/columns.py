@@ -40,6 +40,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
         "seen_at",
     ),
     "node evacuation": ("name", "state", "detail", "retry_at", "id"),
+    "backup policy list": ("name", "state", "destination", "selected_vms", "center", "cron", "next_at", "last_result"),
+    "backup status": ("name", "project", "state", "last_backup_at", "policies", "problem"),
     "operation list": ("id", "kind", "subject_name", "node", "state", "step", "created_at", "problem"),
     "event list": ("at", "kind", "text", "actor", "actor_kind", "node", "why"),
     "ipam leases": ("address", "mac", "network", "vm", "since", "vm_id"),

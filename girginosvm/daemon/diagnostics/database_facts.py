@@ -12,6 +12,7 @@ from girginosvm.core.ids import is_uuid
 from girginosvm.daemon.api import settings_token
 from girginosvm.features.auth import service as auth
 from girginosvm.features.backup_check import records as backup_checks
+from girginosvm.features.backup_policy.status import LatePolicy, late_policies
 from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster_restore.queries import count_missing
@@ -58,6 +59,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     running_operations: tuple[facts.RunningOperation, ...] | None = None
     unreachable_nodes: tuple[str, ...] | None = None
     tokens_without_expiry: tuple[str, ...] | None = None
+    late_policies: tuple[LatePolicy, ...] | None = None
     token_weakness: str = ""
     center_bind: str = ""
     center_certificate: facts.CenterCertificate | None = None
@@ -105,6 +107,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
                 for operation in operations.running_operations(reader, node)
             ),
             unreachable_nodes=nodes.unresponsive_nodes(reader),
+            late_policies=late_policies(reader),
             tokens_without_expiry=auth.tokens_without_expiry(reader, now_ms - _OLD_TOKEN_MS),
             token_weakness=weakness.text if weakness and settings_token.is_in_use(reader, config) else "",
             center_bind=centers.get_center(reader, node).bind,

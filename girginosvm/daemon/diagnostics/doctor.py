@@ -173,6 +173,7 @@ class Doctor:
             releases=await self._collect_releases(),
             old_keys=tables.old_keys.removed,
             old_keys_wait=tables.old_keys.waits,
+            late_policies=tables.late_policies,
             tokens_without_expiry=tables.tokens_without_expiry,
             token_weakness=tables.token_weakness,
             reconciler_errors=tuple(self._reconciler_errors()),

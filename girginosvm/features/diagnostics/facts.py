@@ -244,6 +244,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     running_operations: tuple[RunningOperation, ...] | None = None
     unreachable_nodes: tuple[str, ...] | None = None
     releases: Releases | None = None
+    # Name, number of overdue VMs, and whether the center is overdue. None: no backup policy is enabled.
+    late_policies: tuple[tuple[str, int, bool], ...] | None = None
     tokens_without_expiry: tuple[str, ...] | None = None
     token_weakness: str = ""  # what is wrong with the administrator token of the settings
     reconciler_errors: tuple[str, ...] | None = None

@@ -158,6 +158,9 @@ MESSAGES: Final = {
     "nodes.ok": "all nodes are reporting",
     "releases.differ": "the nodes run different releases ({runs}); {why}",
     "releases.ok": "all nodes run the same release; feature level {level}",
+    "policies.vms": "VMs of backup policy {policy} without a recent backup: {count}",
+    "policies.center": "backup policy {policy} has no recent backup of the center",
+    "policies.ok": "no backup of a policy is overdue",
     "tokens.endless": "API tokens without an expiry date, older than six months: {names}",
     "tokens.weak": "the administrator token in the settings is not safe: {why}",
     "tokens.ok": "no old API tokens without an expiry date",
@@ -238,6 +241,8 @@ ADVICE: Final = {
     "nodes": "girginosvm node list; on these nodes: systemctl status girginosvm",
     "releases": "girginosvm membership status; upgrade the older nodes",
     "tokens": "if it is not used any more: girginosvm token revoke NAME",
+    "policies.vms": "girginosvm backup status --filter policies={policy}",
+    "policies.center": "girginosvm operation list --filter kind=backup.run",
     "tokens.weak": "create a new token for the programs that use it: girginosvm token create NAME --role admin; then: "
     "girginosvm token revoke cluster-token",
     "work": "girginosvm health; girginosvm event list",

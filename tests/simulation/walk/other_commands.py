@@ -30,6 +30,7 @@ LEFT_OUT = {
         "ReserveAddress",
         "ReleaseAddress",
     },
+    "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},
     "it asks each host over HTTP": {"SyncAddresses", "RepairAddresses", "CompareAddresses"},
     "it asks a mirror, and then sends RecordImage": {"PullImage"},

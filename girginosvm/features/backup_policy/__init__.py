@@ -1,0 +1,55 @@
+"""Backup policies: which VMs are backed up when, and how many backups stay (ADR 0047)."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
+from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup_policy import commands, queries, records, schema, status, steps, windows
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.backup_policy.reconciler import BackupPolicyReconciler  # only the agent needs it
+
+    return (BackupPolicyReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="backup_policy",
+    resolvers={"backup-policy": records.resolve},
+    actions=(
+        queries.ListBackupPolicies,
+        queries.ShowBackupPolicy,
+        status.ListBackupStatus,
+        commands.SetBackupPolicy,
+        commands.RunBackupPolicy,
+        commands.RemoveBackupPolicy,
+        steps.OpenBackupWindow,
+        steps.CloseBackupWindow,
+        steps.AttemptPolicyBackup,
+        steps.ApplyRetention,
+    ),
+    schema=schema.CHANGES,
+    admin_permissions=("backuppolicy.change",),
+    holdings=(
+        Holding(
+            "backup_policy",
+            destination=Block(
+                phrase("these backup policies use it"), hint="girginosvm backup policy list", named_by="name"
+            ),
+            restore=Call(windows.abandon_windows),
+        ),
+        Holding("backup_attempt", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+    ),
+    reconcilers=_reconcilers,
+    event_messages={
+        "backup.policy-added": "backup policy {name} was added",
+        "backup.policy-changed": "backup policy {name} was changed",
+        "backup.policy-removed": "backup policy {name} was deleted",
+        "backup.policy-started": "backup policy {name} has started; its window ends at {time}",
+        "backup.policy-done": "backup policy {name} has made all its backups",
+        "backup.policy-incomplete": "the window of backup policy {name} has ended; VMs without a new backup: {count}",
+        "backup.policy-incomplete.center": "the window of backup policy {name} has ended; the center was left out",
+        "backup.policy-missed": "the window of backup policy {name} at {time} was missed",
+    },
+)

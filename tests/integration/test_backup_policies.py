@@ -1,0 +1,50 @@
+"""A backup policy on a fake host, with real workers and a directory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.integration.test_vm_backups import BackupNode
+
+POLICIES = "/v1/backup-policies"
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[BackupNode]:
+    with BackupNode(tmp_path / "n1", tmp_path / "share") as started:
+        yield started.set_up()
+
+
+def wait_until_done(node: BackupNode) -> None:
+    node.wait_for(f"{POLICIES}/nightly", lambda policy: policy["state"] == "waiting")
+    for path in ("/v1/vm-backups?vm=web", "/v1/backups"):
+        node.wait_for(path, lambda answer: len(answer["items"]) == 1)
+
+
+def test_a_policy_replaces_the_backups_of_a_vm_and_the_center_also_across_a_kill(node: BackupNode) -> None:
+    web = node.create_vm("web")
+    node.create_vm("other")
+    settings = {"destination": "nas", "vms": ["web"], "center": True, "keep_last": 1, "cron": "@yearly"}
+    assert node.call("POST", POLICIES, {"name": "nightly", **settings})["vms"] == ["default/web"]
+    node.write(web, "monday")
+    assert node.call("POST", f"{POLICIES}/nightly/run", {})["state"] == "running"
+    wait_until_done(node)
+
+    node.write(web, "tuesday")
+    node.call("POST", f"{POLICIES}/nightly/run", {})
+    node.kill("agent")
+    wait_until_done(node.ready())
+    backup = node.call("GET", f"/v1/vm-backups/{node.listed(web)[0]}")
+    node.assert_has(backup, "tuesday")
+    assert (backup["policy"], len(node.snapshots(backup))) == ("nightly", 1)
+    assert len(list(node.share.glob("*/center/*.tar.zst"))) == 1
+    status = node.call("GET", "/v1/backup-status")["items"]
+    assert [(vm["name"], vm["state"]) for vm in status] == [("other", "no-policy")]
+    assert "policies.ok" in [check["code"] for check in node.call("GET", "/v1/doctor")["checks"]]
+
+    assert node.call("POST", POLICIES, {"name": "nightly", "center": False})["vms"] == ["default/web"]
+    node.call("DELETE", f"{POLICIES}/nightly")
+    assert (node.call("GET", POLICIES)["items"], node.listed(web)) == ([], [backup["id"]])

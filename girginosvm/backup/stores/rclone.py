@@ -57,9 +57,10 @@ class RcloneFiles:
         try:
             self._post(partial, source, size)
             self._call("movefile", srcFs=remote, srcRemote=partial, dstFs=remote, dstRemote=path)
-        except TransferError:
+        except TransferError as error:
             with contextlib.suppress(TransferError):
                 self.delete(partial)
+                error.is_full = error.is_full or not self._has_room(size)
             raise
 
     def read(self, path: str, target: BinaryIO, offset: int, length: int | None) -> None:
@@ -149,6 +150,11 @@ class RcloneFiles:
                 target.write(block)
             if response.length:
                 raise server.to_error(f"{path}: the transfer ended early")
+
+    def _has_room(self, size: int) -> bool:
+        """SFTP has no error for a full disk, but OpenSSH reports its free space."""
+        free = msgspec.json.decode(self._call("about", fs=self._running().remote)).get("free")
+        return free is None or bool(free >= size)
 
     def _size_of(self, path: str) -> int | None:
         directory, _, name = path.rpartition("/")

@@ -34,7 +34,8 @@ _LISTENING: Final = re.compile(r"Serving (restic REST API|remote control) on \[?
 _LOG_PREFIX: Final = re.compile(
     r"^(<\d>)?([\d/]+ [\d:.]+ )?((ERROR|CRITICAL|NOTICE) ?: )?(Failed to create file.*?\": )?"
 )
-_FULL: Final = re.compile(r"no space left|quota ?exceeded|insufficient storage|storagefull|\b[45]52 [\"a-z]", re.I)
+_UPLOAD_PREFIX: Final = re.compile(r"^Post request \w+ error: ")
+_FULL: Final = re.compile(r"no space left|quota ?exceeded|insufficient storage|storagefull|451 Failure writing|\b[45]52 [\"a-z]", re.I)
 _PERMANENT: Final = re.compile(
     r"knownhosts: |unable to authenticate|x509: |login incorrect|401 unauthorized|invalid_grant|invalid_client"
     r"|InvalidAccessKeyId|SignatureDoesNotMatch|NoSuchBucket|private key",
@@ -81,7 +82,7 @@ class RcloneServer:
             )
             if line:
                 self._log.remove(line)
-        return line.removeprefix(f"{path}: ")
+        return _UPLOAD_PREFIX.sub("", line.removeprefix(f"{path}: "))
 
     def to_error(self, reason: str) -> TransferError:
         """Return the error for a message of rclone, without secrets."""
@@ -156,8 +157,8 @@ def _base_environment() -> dict[str, str]:
 def _find_rclone() -> str:
     if program := shutil.which("rclone"):
         return program
-    detail = phrase("this kind of destination needs the program rclone, which is not installed")
-    raise HostError("destination-failed", detail, hint="dnf install rclone")
+    detail = phrase("the program {program} is not installed", program="rclone")
+    raise HostError("program-missing", detail, hint="dnf install rclone")
 
 
 def resolve_server(host: str) -> list[str]:

@@ -73,7 +73,8 @@ def _known_host(spec: DestinationSpec) -> str:
 
 def _ftp(spec: DestinationSpec) -> dict[str, str]:
     tls = {} if spec.insecure else {"tls" if spec.port == _IMPLICIT_TLS_PORT else "explicit_tls": "true"}
-    return _login(spec) | tls
+    # With TLS 1.3, large uploads to vsftpd fail with "426 Failure reading network stream".
+    return _login(spec) | tls | {"disable_tls13": "true"}
 
 
 def _sftp(spec: DestinationSpec) -> dict[str, str]:

@@ -17,7 +17,7 @@ from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.texts.phrases import phrase
 
-_TEST_BYTES: Final = 64 * 1024
+_TEST_BYTES: Final = 1024 * 1024
 _CONNECT_TIMEOUT_S: Final = 10
 # The order of rclone before 1.63, which cannot be told the type of the pinned key.
 _KEY_ALGORITHMS: Final = (

@@ -1,0 +1,21 @@
+"""The part of the recorded log in which a destination is changed, and recovery keys are shown, added and removed."""
+
+from __future__ import annotations
+
+from girginosvm.core.backup.destinations import DestinationSettings
+from girginosvm.features.backup_destination import key_commands as keys
+from girginosvm.features.backup_destination.commands import RemoveDestination, StoreDestination
+from tests.support.log_recorder import LogRecorder
+
+
+def record_recovery_keys(log: LogRecorder) -> None:
+    if log.engine.reader.level < 3:
+        return
+    settings = DestinationSettings(kind="ftp", host="ftp.example.net", user="backups")
+    destination = log.run(StoreDestination(name="ftp", settings=settings, secrets={"password": "one"}))["destination"]
+    log.run(StoreDestination(id=destination, name="offsite", settings=settings, secrets={"password": "two"}))
+    log.run(RemoveDestination(destination=destination))
+    log.run(keys.StoreRecoveryKey(id="0123456789abcdef", text="sealed", origin="joined"))
+    log.run(keys.RecordKeyDisplay(id="0123456789abcdef"))
+    log.run(keys.RecordKeyConfirmation(id="0123456789abcdef"))
+    log.run(keys.RemoveRecoveryKey(id="0123456789abcdef"))

@@ -110,7 +110,12 @@ bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FIL
 sim: tools ## random walks of a node, storms over a cluster and over its whole write path, in virtual time; SEEDS=100 FIRST=1
 	@SEEDS=$(or $(SEEDS),100) FIRST=$(or $(FIRST),1) $(PY) -m pytest tests/simulation -m "not soak"
 
-soak: setup ## long tests
+BACKUP_SERVERS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/girginosvm/backup-servers
+$(BACKUP_SERVERS)/bin/weed:
+	@command -v micromamba >/dev/null || { echo "make soak needs micromamba, for SeaweedFS and the newest rclone" >&2; exit 1; }
+	micromamba create -q -y -p $(BACKUP_SERVERS) --override-channels -c conda-forge rclone seaweedfs
+
+soak: setup $(BACKUP_SERVERS)/bin/weed ## long tests
 	@$(PYTEST_machine) $(TESTS_machine) -m "machine and soak"
 	@$(PYTEST_target) $(TESTS_target) -m "target and soak"
 

@@ -104,7 +104,15 @@ def test_repository_keeps_files(destination: Destination, top: str) -> None:
     assert store.list("data") == {name: len(data) for name, data in parts.items()}
     assert (store.load("config", ""), store.list("config")) == (b"second", {"config": 6})
     size = len(DATA)
-    for offset, length in ((0, 10), (70_000, 2**20), (size - 5, None), (size - 5, 100), (size, 1), (size + 9, 1), (3, 0)):
+    for offset, length in (
+        (0, 10),
+        (70_000, 2**20),
+        (size - 5, None),
+        (size - 5, 100),
+        (size, 1),
+        (size + 9, 1),
+        (3, 0),
+    ):
         assert store.load("data", NAME, offset, length) == DATA[offset:][:length], (offset, length)
     store.delete("data", NAME)
     store.delete("data", NAME)

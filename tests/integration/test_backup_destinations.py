@@ -70,7 +70,10 @@ def test_key_is_shown_confirmed_rotated_and_removed(start_node: StartNode, tmp_p
     assert node.call("DELETE", f"{KEYS}/{second}")["code"] == "recovery-key-in-use"
     assert node.call("DELETE", f"{KEYS}/{first['id']}") == {"id": first["id"]}
     assert node.call("POST", KEYS, {"recovery_key": first["key"].lower()}) == {"id": key_id(first["key"])}
-    assert [(key["id"], key["current"]) for key in node.call("GET", KEYS)["items"]] == [(second, True), (first["id"], False)]
+    assert [(key["id"], key["current"]) for key in node.call("GET", KEYS)["items"]] == [
+        (second, True),
+        (first["id"], False),
+    ]
     stored = b"".join(file.read_bytes() for file in node.root.rglob("*") if file.is_file())
     assert first["key"].encode() not in stored.upper()
     assert first["key"] not in json.dumps(node.call("GET", "/v1/events?limit=1000"))

@@ -96,13 +96,14 @@ def secrets(node: Node) -> dict[str, str]:
         "typed": MISPLACED_PASSWORD,
         "token": node.call("POST", "/v1/tokens", {"name": "billing", "role": "viewer"})["token"],
         "join token": node.call("POST", "/v1/membership/tokens", {})["token"],
+        "recovery key": node.call("POST", "/v1/backup-keys/show", {})["key"],
         "session": login(node, first_password, CHOSEN_PASSWORD),
     }
     node.upload_image("tiny", create_qcow2(node.root / "tiny.qcow2"))
     body = {"name": "web", "image": "tiny", "memory_mb": 256, "user_data": USER_DATA}
     vm = node.call("POST", "/v1/vms", body)["vm"]
     node.wait_for(f"/v1/vms/{vm}", lambda answer: answer["state"] == "running")
-    for name in ("token", "join token", "session", "cluster key", "ca key"):
+    for name in ("token", "join token", "session", "cluster key", "ca key", "recovery key"):
         create_pool_with_reason(node, f"for the people of {name}: {secrets[name]}.")
     create_pool_with_reason(node, f"the password is {MISPLACED_PASSWORD}")
     (node.root / "var/lib/girginosvm/serial").mkdir(exist_ok=True)

@@ -71,6 +71,7 @@ from tests.support.recorded_membership import record_centers, record_members, re
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_processors import record_processors
+from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
@@ -104,6 +105,7 @@ def record_log(engine: Engine) -> None:
         record_centers,
         record_recovery,
         record_center_backups,
+        record_recovery_keys,
         record_expiry,
     )
     for record_section in sections:

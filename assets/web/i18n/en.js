@@ -1224,6 +1224,7 @@ export default {
   "checked.disk": "Disk space",
   "checked.certificate": "Certificates",
   "checked.center-certificate": "Certificate of the centers",
+  "checked.recovery-key": "Recovery key",
   "checked.center-backup": "Backup of the center",
   "checked.cluster-key": "Cluster key",
   "checked.clock": "Clock",

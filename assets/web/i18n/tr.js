@@ -1224,6 +1224,7 @@ export default {
   "checked.disk": "Disk alanı",
   "checked.certificate": "Sertifikalar",
   "checked.center-certificate": "Merkezlerin sertifikası",
+  "checked.recovery-key": "Kurtarma anahtarı",
   "checked.center-backup": "Merkez yedeği",
   "checked.cluster-key": "Küme anahtarı",
   "checked.clock": "Saat",

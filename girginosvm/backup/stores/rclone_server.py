@@ -35,7 +35,9 @@ _LOG_PREFIX: Final = re.compile(
     r"^(<\d>)?([\d/]+ [\d:.]+ )?((ERROR|CRITICAL|NOTICE) ?: )?(Failed to create file.*?\": )?"
 )
 _UPLOAD_PREFIX: Final = re.compile(r"^Post request \w+ error: ")
-_FULL: Final = re.compile(r"no space left|quota ?exceeded|insufficient storage|storagefull|451 Failure writing|\b[45]52 [\"a-z]", re.I)
+_FULL: Final = re.compile(
+    r"no space left|quota ?exceeded|insufficient storage|storagefull|451 Failure writing|\b[45]52 [\"a-z]", re.I
+)
 _PERMANENT: Final = re.compile(
     r"knownhosts: |unable to authenticate|x509: |login incorrect|401 unauthorized|invalid_grant|invalid_client"
     r"|InvalidAccessKeyId|SignatureDoesNotMatch|NoSuchBucket|private key",

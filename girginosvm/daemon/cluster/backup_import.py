@@ -15,6 +15,7 @@ from girginosvm.features.backup_destination.commands import StoreDestination
 from girginosvm.features.backup_destination.joining import as_new_destination
 from girginosvm.features.backup_destination.key_commands import StoreRecoveryKey
 from girginosvm.features.context import ReadFn
+from girginosvm.state.tx import founding_incarnation
 
 Propose = Callable[[Command], Awaitable[Any]]
 
@@ -33,9 +34,14 @@ async def import_keys(keys: tuple[StoreRecoveryKey, ...], archive: Path, propose
 
 
 async def import_destinations(
-    destinations: tuple[StoreDestination, ...], query_database: ReadFn, propose: Propose, log: Logger
+    destinations: tuple[StoreDestination, ...], cluster: str, query_database: ReadFn, propose: Propose, log: Logger
 ) -> None:
-    """Add the destinations at places that the cluster does not know."""
+    """Add the destinations at places that the cluster does not know.
+
+    ``cluster`` is the one that they come from. A node that returns to it adds none: they may have been removed since.
+    """
+    if not destinations or cluster == await query_database(lambda reader: founding_incarnation(reader.incarnation)):
+        return
     for destination in destinations:
         try:
             if command := await query_database(partial(as_new_destination, command=destination)):

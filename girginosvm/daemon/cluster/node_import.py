@@ -17,7 +17,11 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.cluster.backup_import import import_destinations, import_keys
 from girginosvm.daemon.cluster.returning_host import Origin, read_origin, settings_commands
+from girginosvm.features.backup_destination.commands import StoreDestination
+from girginosvm.features.backup_destination.joining import destinations_to_bring, keys_to_bring
+from girginosvm.features.backup_destination.key_commands import StoreRecoveryKey
 from girginosvm.features.cluster_restore.copies import ReturnCopy
 from girginosvm.features.context import ReadFn
 from girginosvm.features.image.commands import RecordImage
@@ -65,6 +69,8 @@ class ImportPlan(msgspec.Struct, frozen=True, rename={"previous_archive": "befor
     remains: tuple[ImportDisk, ...] = ()  # volumes of unfinished work and copies, retained unless a VM uses them
     replicas: tuple[str, ...] = ()  # the IDs of the VMs of which the node has a copy
     deleted_images: tuple[str, ...] = ()  # names of files that are still to be deleted
+    recovery_keys: tuple[StoreRecoveryKey, ...] = ()
+    destinations: tuple[StoreDestination, ...] = ()
     origin: Origin = Origin()
     is_returning: bool = False  # the cluster is that of ``origin``, and was restored from a backup
 
@@ -127,6 +133,8 @@ def build_import_plan(
         remains=remaining_disks(reader, node),
         replicas=tuple(reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (node,))),
         deleted_images=_unwanted_image_files(reader, node),
+        recovery_keys=keys_to_bring(reader, decrypt),
+        destinations=destinations_to_bring(reader, decrypt),
         origin=read_origin(reader, node, vms, node_inventory(reader, node)),
     )
     return msgspec.msgpack.encode(plan)
@@ -267,6 +275,9 @@ async def import_node(
     if not path.exists():
         return
     import_plan = msgspec.msgpack.decode(path.read_bytes(), type=ImportPlan)
+    archive = path.parents[1] / "archive" / import_plan.previous_archive
+    await import_keys(import_plan.recovery_keys, archive, propose, log)
+    await import_destinations(import_plan.destinations, import_plan.origin.cluster, query_database, propose, log)
     networks = (msgspec.structs.replace(network, node=network.node and node) for network in import_plan.networks)
     origin = import_plan.origin if import_plan.is_returning else None
     settings = settings_commands(origin, node, name) if origin else ()

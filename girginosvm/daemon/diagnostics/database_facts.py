@@ -12,6 +12,7 @@ from girginosvm.core.ids import is_uuid
 from girginosvm.daemon.api import settings_token
 from girginosvm.features.auth import service as auth
 from girginosvm.features.backup_check import records as backup_checks
+from girginosvm.features.backup_destination.records import current_key
 from girginosvm.features.backup_policy.status import LatePolicy, late_policies
 from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
@@ -63,6 +64,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     token_weakness: str = ""
     center_bind: str = ""
     center_certificate: facts.CenterCertificate | None = None
+    recovery_key: facts.RecoveryKey | None = None
     old_keys: members.OldKeys = members.OldKeys()
 
 
@@ -112,6 +114,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             token_weakness=weakness.text if weakness and settings_token.is_in_use(reader, config) else "",
             center_bind=centers.get_center(reader, node).bind,
             center_certificate=center_certificate_facts(reader, now_ms),
+            recovery_key=_recovery_key_facts(reader),
             old_keys=members.old_keys(reader),
         )
 
@@ -131,6 +134,11 @@ async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:
         return await asyncio.to_thread(names_over_limit, stored, context.decrypt) if stored else ()
     except Problem:  # other checks report a database or a key that cannot be read
         return ()
+
+
+def _recovery_key_facts(reader: Reader) -> facts.RecoveryKey | None:
+    key = current_key(reader)
+    return key and facts.RecoveryKey(bool(key.confirmed_at_ms), members.removed_since(reader, key.created_index))
 
 
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:

@@ -171,6 +171,7 @@ class Doctor:
             running_operations=tables.running_operations,
             unreachable_nodes=list_unreachable_nodes(tables.unreachable_nodes, snapshot.view),
             releases=await self._collect_releases(),
+            recovery_key=tables.recovery_key,
             old_keys=tables.old_keys.removed,
             old_keys_wait=tables.old_keys.waits,
             late_policies=tables.late_policies,

@@ -11,6 +11,7 @@ from girginosvm.features.diagnostics.backup_policy_checks import check_backup_po
 from girginosvm.features.diagnostics.center_backup_checks import check_center_backup
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.probe_checks import check_probes
+from girginosvm.features.diagnostics.recovery_key_checks import check_recovery_key
 from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.diagnostics.responses import Check, State
 from girginosvm.features.diagnostics.restore_checks import check_restore
@@ -28,6 +29,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     cluster.check_center_certificate,
     cluster.check_cluster_key,
     check_center_backup,
+    check_recovery_key,
     cluster.check_clock,
     node.check_hypervisor,
     node.check_selinux,

@@ -70,6 +70,13 @@ class CenterCertificate(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
+class RecoveryKey(msgspec.Struct, frozen=True):
+    """The key of new backups. ``known_to``: the nodes that were removed since it was made."""
+
+    is_confirmed: bool
+    known_to: tuple[str, ...] = ()
+
+
 class ClockOffset(msgspec.Struct, frozen=True):
     """How far another node's clock is ahead of this node's; negative if it is behind."""
 
@@ -215,6 +222,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     certificates: tuple[Certificate, ...] = ()
     center_certificate: CenterCertificate | None = None
     center_backup: CenterBackup | None = None
+    recovery_key: RecoveryKey | None = None
     cluster_key_days: int | None = None
     old_keys: tuple[str, ...] = ()  # removed nodes whose keys are still accepted
     old_keys_wait: tuple[str, ...] = ()  # members that do not have the new keys yet

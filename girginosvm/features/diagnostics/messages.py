@@ -79,6 +79,10 @@ MESSAGES: Final = {
     "center-backup.none": "the center has no backup",
     "center-backup.old": "the newest backup of the center is {days} days old",
     "center-backup.age": "the newest one is {hours} h old",
+    "recovery-key.unconfirmed": "no copy of the recovery key is confirmed; without one, no backup can be restored "
+    "after the cluster is lost",
+    "recovery-key.known": "removed nodes still have the recovery key: {names}",
+    "recovery-key.ok": "a copy of it is confirmed",
     "key.age": "last changed {days} days ago",
     "clock.ok": "the clocks of all other nodes ({count}) differ by less than {seconds} s",
     "clock.log": "the cluster's time is {minutes} min ahead of this node's clock. Either this clock is slow, or a "
@@ -179,6 +183,8 @@ ADVICE: Final = {
     "raft.removed": "girginosvm explain member-gone; to keep its VMs managed: girginosvm membership join --center URL "
     "--token TOKEN --confirm",
     "key.old": "start {node} again, or remove it as well: girginosvm membership remove {node} --lost",
+    "recovery-key": "girginosvm backup key show; keep the key outside the cluster, then: girginosvm backup key confirm",
+    "recovery-key.known": "change the credentials of the destinations, and use a new key: girginosvm backup key rotate",
     "raft.parted": "girginosvm membership status",
     "raft.lacking": "wait, then run the check again; girginosvm explain database-behind",
     "raft.stands": "girginosvm quorum",

@@ -21,6 +21,9 @@ LEFT_OUT = {
         *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),
         *("OrderLead", "ReportRelease", "RaiseLevel", "ReportVoters"),
     },
+    "they concern no VM, and a key that backups need cannot be removed": {
+        *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),
+    },
     "a backup of the center concerns no VM": {"center_backup"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},

@@ -35,18 +35,25 @@ def test_file_is_flushed_before_its_rename_and_its_directories_after(
     monkeypatch.setattr(os, "fsync", lambda file: flushed.append(Path(f"/proc/self/fd/{file}").readlink()))
     with open_destination(directory(tmp_path)) as destination:
         destination.write("a/b/file", b"data")
-    assert [path.suffix or path for path in flushed] == [tmp_path, ".partial", tmp_path, tmp_path / "a", tmp_path / "a/b"]
+    assert [path.suffix or path for path in flushed] == [
+        tmp_path,
+        ".partial",
+        tmp_path,
+        tmp_path / "a",
+        tmp_path / "a/b",
+    ]
 
 
 @pytest.mark.parametrize("path", ["", "/etc", "a/../..", "a//b", "."])
 def test_path_outside_the_destination_is_refused(path: str, tmp_path: Path) -> None:
-    with open_destination(directory(tmp_path / "unmarked"), retry_s=0) as destination:
-        with pytest.raises(ValueError, match="no path below"):
-            destination.delete_tree(path)
+    spec = directory(tmp_path / "unmarked")
+    with open_destination(spec, retry_s=0) as destination, pytest.raises(ValueError, match="no path below"):
+        destination.delete_tree(path)
 
 
 def test_innermost_mount_decides_whether_a_directory_is_shared() -> None:
-    mounts = "a / xfs rw 0 0\nb /mnt/my\\040nas autofs rw 0 0\nc /mnt/my\\040nas nfs4 rw 0 0\nd /mnt/my\\040nas/usb ext4 rw 0 0\n"
+    mounts = "a / xfs rw 0 0\nb /mnt/my\\040nas autofs rw 0 0\nc /mnt/my\\040nas nfs4 rw 0 0\n"
+    mounts += "d /mnt/my\\040nas/usb ext4 rw 0 0\n"
     paths = ("/mnt/my nas/vms", "/mnt/my nas/usb", "/mnt/my nasty")
     assert [is_on_network(Path(path), mounts) for path in paths] == [True, False, False]
 
@@ -64,7 +71,9 @@ def test_google_drive_gets_own_client_and_no_trash() -> None:
     spec = DestinationSpec(id="d", name="g", kind="gdrive", path="b", client_id="c", shared_drive="0A", secrets=secrets)
     settings, prefix = rclone_settings(spec, 1000, str), "RCLONE_CONFIG_DESTINATION_"
     assert (settings.remote, settings.variables["RCLONE_BWLIMIT"]) == ("destination:b", "1000B")
-    assert {name.removeprefix(prefix): text for name, text in settings.variables.items() if name.startswith(prefix)} == {
+    assert {
+        name.removeprefix(prefix): text for name, text in settings.variables.items() if name.startswith(prefix)
+    } == {
         "TYPE": "drive",
         "SCOPE": "drive",
         "CLIENT_ID": "c",

@@ -39,7 +39,8 @@ def test_key_is_found_in_another_form(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "reason"), [("", "begins with"), (BODY, "begins with"), (KEY[:-1], "57 of 58"), (KEY + OTHER, "2 recovery")]
+    ("text", "reason"),
+    [("", "begins with"), (BODY, "begins with"), (KEY[:-1], "57 of 58"), (KEY + OTHER, "2 recovery")],
 )
 def test_error_names_the_reason_and_not_the_text(text: str, reason: str) -> None:
     with pytest.raises(Invalid, match=reason) as raised:

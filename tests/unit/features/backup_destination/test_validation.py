@@ -21,7 +21,12 @@ VALID: dict[str, dict[str, Any]] = {
     "sftp": {"host": "ssh.example.net", "user": "u", "password": "p"},
     "s3": {"bucket": "b", "access_key": "a", "secret_key": "s"},
     "webdav": {"url": "https://dav.example.net"},
-    "gdrive": {"path": "b", "client_id": "c", "client_secret": "s", "drive_token": '{"access_token":"a","refresh_token":"r"}'},
+    "gdrive": {
+        "path": "b",
+        "client_id": "c",
+        "client_secret": "s",
+        "drive_token": '{"access_token":"a","refresh_token":"r"}',
+    },
 }
 
 

@@ -188,8 +188,8 @@ def test_server_that_is_away_is_no_missing_file(
         monkeypatch.setattr(destination_module, "retry_delay_s", start_at_first_pause)
         with open_destination(server.spec(), retry_s=30) as patient:
             patient.write(f"{top}/later", DATA)
+            assert patient.read(f"{top}/later") == DATA
     assert pauses
-    assert destination.read(f"{top}/later") == DATA
 
 
 @on("local", "ftp", "sftp", "webdav")

@@ -40,7 +40,7 @@ _FULL: Final = re.compile(
 )
 _PERMANENT: Final = re.compile(
     r"knownhosts: |unable to authenticate|x509: |login incorrect|401 unauthorized|invalid_grant|invalid_client"
-    r"|InvalidAccessKeyId|SignatureDoesNotMatch|NoSuchBucket|private key",
+    r"|InvalidAccessKeyId|SignatureDoesNotMatch|NoSuchBucket|private key|unexpected message type 51",
     re.I,
 )
 _PASSED_VARIABLES: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")

@@ -137,8 +137,9 @@ async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:
 
 
 def _recovery_key_facts(reader: Reader) -> facts.RecoveryKey | None:
-    key = current_key(reader)
-    return key and facts.RecoveryKey(bool(key.confirmed_at_ms), members.removed_since(reader, key.created_index))
+    if (key := current_key(reader)) is None:
+        return None
+    return facts.RecoveryKey(bool(key.confirmed_at_ms), members.removed_since(reader, key.created_index))
 
 
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:

@@ -141,6 +141,7 @@ DAEMONS: Final = (
     ("agent", "Run the girginosvm service of this node"),
     ("raft", "Run the Raft service of this node"),
     ("guard", "Run the lease service of this node"),
+    ("worker", "Run one backup or restore for the agent"),
     ("selftest", "Check this installation; --host tries a real VM"),
 )
 

@@ -27,6 +27,7 @@ DRIVER_FILES = (
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",
     "hypervisor/systemd_units.py",  # only reads
+    "daemon/worker/client.py",  # an agent that is killed at any of its steps ends the worker in the same way
 )
 IN_PROCESS = "waits for something in this process"
 READS_DATABASE = "reads the database, and changes nothing"

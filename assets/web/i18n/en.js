@@ -1243,7 +1243,7 @@ export default {
   "checked.operations": "Operations",
   "checked.nodes": "Nodes",
   "checked.releases": "Releases",
-  "checked.backup_policies": "Backup policies",
+  "checked.backup-policies": "Backup policies",
   "checked.tokens": "API tokens",
   "checked.work": "Background tasks",
   "checked.settings": "Settings",

@@ -1243,7 +1243,7 @@ export default {
   "checked.operations": "İşlemler",
   "checked.nodes": "Düğümler",
   "checked.releases": "Sürümler",
-  "checked.backup_policies": "Yedekleme ilkeleri",
+  "checked.backup-policies": "Yedekleme ilkeleri",
   "checked.tokens": "API belirteçleri",
   "checked.work": "Arka plan görevleri",
   "checked.settings": "Ayarlar",

@@ -687,4 +687,6 @@ export default {
   "says.event.backup.policy-incomplete": "{name} yedekleme ilkesinin penceresi kapandı; yeni yedeği olmayan sanal makine sayısı: {count}",
   "says.event.backup.policy-incomplete.center": "{name} yedekleme ilkesinin penceresi, merkezin yedeği alınamadan kapandı",
   "says.event.backup.policy-missed": "{name} yedekleme ilkesinin {time} tarihli penceresi kaçırıldı",
+  "advice.policies.vms": "girginosvm backup status --filter policies={policy}",
+  "advice.policies.center": "girginosvm operation list --filter kind=backup.run",
 };

@@ -7,10 +7,11 @@ protected one. Nothing is returned if that backup is not in the list or is damag
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 import msgspec
+
+from girginosvm.features.timestamps import calendar_day
 
 _DAY_MS: Final = 86_400_000
 _THURSDAY: Final = 3  # 1 January 1970, counted from Monday
@@ -71,5 +72,5 @@ def _week(at_ms: int) -> int:
 
 
 def _month(at_ms: int) -> int:
-    moment = datetime.fromtimestamp(at_ms // 1000, UTC)
-    return 12 * moment.year + moment.month
+    """Return the same number for all times of a month: the day before its first."""
+    return _day(at_ms) - calendar_day(at_ms)[1]

@@ -45,6 +45,7 @@ def _active_policy(tx: Tx, name: str, node: str) -> Policy | None:
     "POST /v1/backup-policies/{policy}/window/open",
     permission="backuppolicy.report",
     summary="Open the window of a backup policy that is due",
+    audit="open the window of backup policy {policy}",
     response=Answer,
     levels=(3,),
 )
@@ -66,6 +67,7 @@ class OpenBackupWindow(Command, frozen=True, kw_only=True):
     "POST /v1/backup-policies/{policy}/window/close",
     permission="backuppolicy.report",
     summary="Close the window of a backup policy",
+    audit="close the window of backup policy {policy}",
     response=Answer,
     levels=(3,),
 )
@@ -93,6 +95,7 @@ class CloseBackupWindow(Command, frozen=True, kw_only=True):
     "POST /v1/backup-policies/{policy}/attempts",
     permission="backuppolicy.report",
     summary="Request a backup that a policy needs",
+    audit="request a backup for backup policy {policy}",
     response=Answer,
     levels=(3,),
 )
@@ -107,8 +110,11 @@ class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
         policy = _active_policy(tx, self.policy, self.node)
         if policy is None or not policy.is_open(tx.log_time_ms) or not self._is_due(tx, policy):
             return {"changed": False}
-        sql = "SELECT count FROM backup_attempt WHERE policy = ? AND vm = ? AND at_ms >= ?"
-        count = 1 + (tx.value(sql, (policy.name, self.vm, policy.opened_ms)) or 0)
+        earlier = tx.value(
+            "SELECT count FROM backup_attempt WHERE policy = ? AND vm = ? AND at_ms >= ?",
+            (policy.name, self.vm, policy.opened_ms),
+        )
+        count = 1 + (earlier or 0)
         tx.execute(
             "INSERT OR REPLACE INTO backup_attempt VALUES (?, ?, ?, ?, ?, ?)",
             (policy.name, self.vm, self.node, tx.log_time_ms, count, self._request(tx, policy, is_first=count == 1)),
@@ -147,6 +153,7 @@ class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
     "POST /v1/backup-policies/{policy}/retention",
     permission="backuppolicy.report",
     summary="Delete the backups that a new one has made superfluous",
+    audit="apply the retention of backup policy {policy}",
     response=Answer,
     levels=(3,),
 )

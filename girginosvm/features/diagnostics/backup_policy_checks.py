@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.messages import check_result
 from girginosvm.features.diagnostics.responses import Check
-
-_NAME: Final = "backup_policies"
 
 
 def check_backup_policies(facts: Facts) -> list[Check]:
@@ -18,7 +14,9 @@ def check_backup_policies(facts: Facts) -> list[Check]:
     results = []
     for name, vm_count, lacks_center in facts.late_policies:
         if vm_count:
-            results.append(check_result(_NAME, "warn", "policies.vms", "policies.vms", policy=name, count=vm_count))
+            results.append(
+                check_result("backup policies", "warn", "policies.vms", "policies.vms", policy=name, count=vm_count)
+            )
         if lacks_center:
-            results.append(check_result(_NAME, "warn", "policies.center", "policies.center", policy=name))
-    return results or [check_result(_NAME, "ok", "policies.ok")]
+            results.append(check_result("backup policies", "warn", "policies.center", "policies.center", policy=name))
+    return results or [check_result("backup policies", "ok", "policies.ok")]

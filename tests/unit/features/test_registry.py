@@ -217,5 +217,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "reprotection",
             "replication-address",
             "disk-change",
+            "backup_policy",
         ],
     ]

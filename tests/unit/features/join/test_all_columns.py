@@ -27,6 +27,7 @@ TABLES_LEFT_OUT = {
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
     "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "failback_vm", "former_node"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
+    "backup policies stay in the archive": {"backup_attempt"},
     "the count of resets begins again": {"guest_reset"},
     "a scan of the destination finds its backups again": {"vm_backup", "backup_run"},
     "the firewall comes with the rules of its groups": {"security_group_use"},

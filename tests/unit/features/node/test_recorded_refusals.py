@@ -10,6 +10,7 @@ import pytest
 from girginosvm.core.action import Command
 from girginosvm.core.errors import WrongNode
 from girginosvm.features.arpguard.commands import ReportViolations
+from girginosvm.features.backup_policy import steps as policy_steps
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
@@ -74,6 +75,10 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportVmBackupDeletion": lambda: ReportVmBackupDeletion(backup="b", node=NODE),
     "ReportScan": lambda: ReportScan(destination="d", node=NODE, scan=1),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
+    "OpenBackupWindow": lambda: policy_steps.OpenBackupWindow(policy="p", node=NODE),
+    "CloseBackupWindow": lambda: policy_steps.CloseBackupWindow(policy="p", node=NODE, opened_ms=1, missing_vms=0),
+    "AttemptPolicyBackup": lambda: policy_steps.AttemptPolicyBackup(policy="p", node=NODE, vm="v"),
+    "ApplyRetention": lambda: policy_steps.ApplyRetention(policy="p", node=NODE, vm="v"),
     "RunSchedule": lambda: RunSchedule(schedule="s", node=NODE),
     "ReportDiskSizes": lambda: ReportDiskSizes(vm="v", node=NODE, sizes=((0, 1),)),
     "ReportTargetReady": lambda: ReportTargetReady(vm="v", node=NODE, generation=1, port=49152),

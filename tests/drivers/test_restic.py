@@ -9,7 +9,9 @@ import os
 import pytest
 
 from girginosvm.backup.restic import program, verification
+from girginosvm.backup.stores import open_destination
 from girginosvm.core.errors import HostError
+from tests.support.backup_servers import run_server
 from tests.support.repositories import (
     DISK,
     MIB,
@@ -26,11 +28,15 @@ from tests.support.repositories import (
 pytestmark = pytest.mark.host
 
 
+def soak(*values):
+    return [pytest.param(value, marks=pytest.mark.soak) for value in values]
+
+
 class Backups:
     """Two backups of a disk, which differ in its first four MiB."""
 
-    def __init__(self, root):
-        self.path, self.store, self.disk = root / "repository", directory_store(root), MemoryDisk(8 * MIB + 512)
+    def __init__(self, root, store):
+        self.path, self.store, self.disk = root / "repository", store, MemoryDisk(8 * MIB + 512)
         self.repository = open_repository(self.store)
         self.checksums = {}
         self.first = self.add(None)
@@ -58,7 +64,7 @@ class Backups:
 
 @pytest.fixture
 def backups(tmp_path):
-    return Backups(tmp_path)
+    return Backups(tmp_path, directory_store(tmp_path))
 
 
 def test_restic_checks_lists_dumps_and_restores(backups, tmp_path):
@@ -101,7 +107,7 @@ def test_backups_continue_after_a_prune_has_rewritten_packs(backups):
     assert program.check(backups.store, PASSWORD) is None
 
 
-@pytest.mark.parametrize("damage", ["changed", "cut off", "deleted"])
+@pytest.mark.parametrize("damage", ["changed", *soak("cut off", "deleted")])
 def test_damage_is_found_and_the_next_backup_is_intact(backups, damage):
     if damage == "changed":
         change_byte(backups.second_pack, MIB // 2)
@@ -118,7 +124,7 @@ def test_damage_is_found_and_the_next_backup_is_intact(backups, damage):
     assert program.check(backups.store, PASSWORD) is None
 
 
-@pytest.mark.parametrize("damage", ["index changed", "index deleted", "header changed"])
+@pytest.mark.parametrize("damage", ["index deleted", *soak("index changed", "header changed")])
 def test_a_repair_restores_what_has_a_substitute(backups, damage):
     if damage == "index changed":
         change_byte(files_of(backups.path, "index")[0], 50)
@@ -142,6 +148,31 @@ def test_exactly_one_quarter_finds_a_broken_pack(backups):
     change_byte(backups.second_pack, 100)
     found = [verification.examine(backups.store, PASSWORD, [], (part, 4)).broken_packs for part in (1, 2, 3, 4)]
     assert sorted(found) == [[], [], [], [backups.second_pack.name]]
+
+
+@pytest.mark.parametrize("kind", ["webdav", *soak("s3", "ftp", "sftp")])
+def test_restic_repairs_and_prunes_at_a_server_and_backups_continue(kind):
+    with run_server(kind) as server, open_destination(server.spec(), retry_s=0) as destination:
+        store, disk = destination.repository("c/vm/web"), MemoryDisk(2 * MIB)
+        repository = open_repository(store)
+        first = repository.write_snapshot({DISK: disk}, {}).snapshot_id
+        pack = max((sizes := store.list("data")), key=sizes.get)
+        content = store.load("data", pack)
+        store.delete("data", pack)
+        store.save("data", pack, bytes([content[0] ^ 1]) + content[1:])
+
+        findings = verification.examine(store, PASSWORD, [first])
+        assert findings.broken_packs == [pack]
+        assert verification.repair(store, PASSWORD, [first], [pack]) == [first]
+        disk.write(0, os.urandom(2 * MIB))
+        second = repository.write_snapshot({DISK: disk}, {}, first).snapshot_id
+        repository.forget([first])
+        program.prune(store, PASSWORD)
+
+        assert len(store.list("data")) == 2
+        assert program.check(store, PASSWORD) is None
+        by_restic = hashlib.sha256(restic(store, "dump", second, DISK)).hexdigest()
+        assert by_restic == restored_checksum(repository, second) == disk.checksum
 
 
 def test_a_missing_program_is_refused_with_its_package(backups, monkeypatch):

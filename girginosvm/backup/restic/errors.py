@@ -8,13 +8,14 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
+# For callers that handle these errors.
 DAMAGED: Final = "backup-damaged"
 LOCKED: Final = "repository-locked"
 
 
 def damaged(reason: Message) -> HostError:
     return HostError(
-        DAMAGED,
+        "backup-damaged",
         phrase("the backup is damaged: {reason}", reason=reason),
         hint=phrase("Find out which backups are intact: girginosvm vm backup verify BACKUP"),
     )
@@ -46,7 +47,7 @@ def wrong_key() -> HostError:
 
 def locked(host: Message | str) -> HostError:
     return HostError(
-        LOCKED,
+        "repository-locked",
         phrase("the repository is in use by a process on {host}", host=host),
         hint=phrase("Try again later. The lock of a process that has ended expires within 30 minutes."),
     )
@@ -54,7 +55,7 @@ def locked(host: Message | str) -> HostError:
 
 def lock_lost() -> HostError:
     return HostError(
-        LOCKED,
+        "repository-locked",
         phrase("the lock of the repository has expired or was removed, so the backup was not saved"),
         hint=phrase("Check the connection to the destination and the clocks of the nodes, then try again."),
     )

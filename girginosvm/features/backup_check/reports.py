@@ -24,6 +24,12 @@ from girginosvm.state.tx import Tx
 RETRY_MS: Final = 6 * 3600 * 1000
 _DAMAGE: Final = "data at the destination is missing or has been changed"
 _MAX_BACKUPS: Final = 5000  # so many IDs fit into a command
+_STEPS: Final = {
+    "waiting": "step.check-waiting",
+    "reading": "step.check-reading",
+    "repairing": "step.check-repairing",
+    "pruning": "step.check-pruning",
+}
 
 OperationId = Annotated[str, field("ID of the operation.", max_length=64)]
 
@@ -80,7 +86,7 @@ class BeginCheckStage(Command, frozen=True, kw_only=True):
             return {"stage": ""}
         if stage != "reading" and service.is_in_use(tx, check.site):
             stage = "waiting"
-        service.set_stage(tx, check, stage, message(f"step.check-{stage}"))
+        service.set_stage(tx, check, stage, message(_STEPS[stage]))
         return {"stage": stage}
 
 
@@ -158,7 +164,7 @@ def _fail(tx: Tx, check: BackupCheck, failure: Failure) -> None:
 
 
 def _record_failure(tx: Tx, check: BackupCheck, failure: Failure) -> None:
-    """A repair is tried again soon, whoever has asked for the check: until then new backups can inherit the damage."""
+    """A repair is tried again soon, also after a check on request: until then new backups can inherit the damage."""
     schedule = replace(schedule_of(tx, check.site), failed=True)
     if check.stage == "repairing" or (check.is_weekly and check.stage != "pruning"):
         schedule = replace(schedule, due_at_ms=tx.log_time_ms + RETRY_MS)

@@ -9,12 +9,9 @@ from girginosvm.features.diagnostics.responses import Check
 
 def check_verification(facts: Facts) -> list[Check]:
     """No backup is known to be damaged, and the last check of each repository could be completed."""
-    findings = {
-        "verification.damaged": facts.vms_with_damaged_backups,
-        "verification.failed": facts.vms_with_failed_backup_checks,
-    }
-    return [
-        check_result("verification", "warn", code, code, names=", ".join(names))
-        for code, names in findings.items()
-        if names
-    ]
+    checks = []
+    if names := ", ".join(facts.vms_with_damaged_backups):
+        checks.append(check_result("verification", "warn", "verification.damaged", "verification.damaged", names=names))
+    if names := ", ".join(facts.vms_with_failed_backup_checks):
+        checks.append(check_result("verification", "warn", "verification.failed", "verification.failed", names=names))
+    return checks

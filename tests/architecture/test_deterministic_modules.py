@@ -34,6 +34,7 @@ SINGLE_NODE_FILES = (
     "scratch.py",
     "snapshot_transfer.py",
     "source.py",
+    "stages.py",
     "target.py",
     "waits.py",
     "leftovers.py",

@@ -110,6 +110,7 @@ def test_failed_checks_have_advice() -> None:
 MESSAGE_SOURCES = (
     "features/disk_change/handlers.py",
     "features/liveness/service.py",
+    "features/backup_check/reports.py",
     "features/vm_backup/reports.py",
     "features/vm_backup/service.py",
     "features/ha/decision.py",

@@ -217,6 +217,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "reprotection",
             "replication-address",
             "disk-change",
+            "backup_check",
             "backup_policy",
         ],
     ]

@@ -17,7 +17,6 @@ from tests.support.recorded_log import record_log
 CODES = [code for code in MESSAGES if code.startswith("event.")]
 # Messages that the recorded log does not contain.
 NOT_RECORDED = {
-    "event.vm.backup-damaged",
     "event.network.restored",
     "event.cluster.recovered",
     "event.cluster.recovered.both",

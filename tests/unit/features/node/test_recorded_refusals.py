@@ -10,6 +10,7 @@ import pytest
 from girginosvm.core.action import Command
 from girginosvm.core.errors import WrongNode
 from girginosvm.features.arpguard.commands import ReportViolations
+from girginosvm.features.backup_check.reports import BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
 from girginosvm.features.backup_policy import steps as policy_steps
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
@@ -73,6 +74,9 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "BeginVmBackup": lambda: BeginVmBackup(vm="v", node=NODE, backup="b"),
     "ReportVmBackup": lambda: ReportVmBackup(vm="v", node=NODE, backup="b"),
     "ReportVmBackupDeletion": lambda: ReportVmBackupDeletion(backup="b", node=NODE),
+    "StartWeeklyCheck": lambda: StartWeeklyCheck(node=NODE, destination="d", repository="r"),
+    "BeginCheckStage": lambda: BeginCheckStage(check="c", node=NODE, stage="reading"),
+    "ReportBackupCheck": lambda: ReportBackupCheck(check="c", node=NODE),
     "ReportScan": lambda: ReportScan(destination="d", node=NODE, scan=1),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
     "OpenBackupWindow": lambda: policy_steps.OpenBackupWindow(policy="p", node=NODE),

@@ -39,6 +39,7 @@ UNNUMBERED = {
     "ReportDiskChange",  # names its change and its step
     "ReportVmBackup",  # names its backup
     "ReportVmBackupDeletion",  # is sent by the only node that deletes the backup
+    "ReportBackupCheck",  # names its operation
     "ReportScan",  # names the log index of its request
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe

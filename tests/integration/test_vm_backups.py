@@ -161,6 +161,7 @@ def test_killed_worker_fails_one_backup(node: BackupNode) -> None:
     node.finish("DELETE", f"/v1/vms/{vm}", force=True, purge=True)
 
 
+@pytest.mark.soak
 def test_share_that_is_not_mounted_gets_no_backup_and_keeps_the_list(node: BackupNode) -> None:
     vm = node.create_vm("files")
     backup, away = node.back_up(vm), node.share.with_name("away")

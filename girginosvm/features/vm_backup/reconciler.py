@@ -25,7 +25,7 @@ from girginosvm.state.reader import Reader
 _POLL_S: Final = 1.0
 # What a user has requested comes first, then the VM whose last backup is the oldest.
 _RUNS_SQL: Final = """SELECT * FROM backup_run r WHERE node = ? ORDER BY attempts = 0, policy <> '',
-  (SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = r.vm AND b.destination = r.destination), created_index, vm"""
+  (SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = r.vm AND +b.destination = r.destination), created_index, vm"""
 
 
 class _Work(msgspec.Struct):
@@ -33,6 +33,7 @@ class _Work(msgspec.Struct):
 
     backup: str
     has_turn: bool = True  # it has a worker's slot, or waits for one
+    releases: int = 0  # how often other work has asked for the disks
     reason: Problem | None = None  # why it has to end
     scope: asyncio.Timeout | None = None  # interrupts it
     export_ended: asyncio.Event | None = None  # None until it uses the disks
@@ -115,7 +116,7 @@ class BackupReconciler:
             return report(failure=Failure.of(work.reason))
         try:
             async with asyncio.timeout(None) as work.scope, self._context.workers.slot():
-                begun = await self._begin(run)
+                begun = await self._begin(run, work)
                 if begun is None:
                     return None
                 work.export_ended = asyncio.Event()
@@ -132,10 +133,15 @@ class BackupReconciler:
             if work.export_ended is not None:
                 work.export_ended.set()
 
-    async def _begin(self, run: BackupRun) -> BackupRun | None:
+    async def _begin(self, run: BackupRun, work: _Work) -> BackupRun | None:
         """Return the run if the log lets it begin now."""
-        await deliver(self._context, BeginVmBackup(vm=run.vm, node=run.node, backup=run.id))
-        now = await self._context.read(lambda reader: find_run(reader, run.vm))
+        with contextlib.suppress(PreconditionFailed):
+            await deliver(self._context, BeginVmBackup(vm=run.vm, node=run.node, backup=run.id))
+        while True:
+            releases = work.releases
+            now = await self._context.read(lambda reader: find_run(reader, run.vm))
+            if releases == work.releases:  # otherwise the log may have cancelled it since the read
+                break
         return now if now is not None and now.id == run.id and now.attempts > run.attempts else None
 
     async def _end_export(self, vm: str) -> None:
@@ -147,6 +153,8 @@ class BackupReconciler:
     async def _release_disks(self, vm: str) -> None:
         """See ``NodeContext.release_disks``. Without a backup of the VM this costs nothing."""
         work = self._work.get(vm)
+        if work is not None:
+            work.releases += 1
         if work is not None and work.export_ended is not None:
             work.interrupt(phrase("the disks of the VM were needed for other work"))
             await work.export_ended.wait()

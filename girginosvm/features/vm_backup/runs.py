@@ -75,10 +75,11 @@ def give_way(tx: Tx, vm: str, request: str) -> None:
 
 def can_begin(db: Database, run: BackupRun) -> bool:
     """Whether nothing changes the VM now, and no deletion, repair or prune works in its repository."""
+    # The plus sign keeps SQLite from searching all backups at the destination instead of those of the VM.
     return not db.value(
         "SELECT EXISTS (SELECT 1 FROM vm_task WHERE vm = ?1) OR EXISTS (SELECT 1 FROM vm_migration WHERE vm = ?1) "
         "OR EXISTS (SELECT 1 FROM operation WHERE subject_id = ?1 AND state = 'running') "
-        "OR EXISTS (SELECT 1 FROM vm_backup WHERE vm = ?1 AND destination = ?2 AND deleter <> '' "
+        "OR EXISTS (SELECT 1 FROM vm_backup WHERE vm = ?1 AND +destination = ?2 AND deleter <> '' "
         "AND deleter NOT IN (SELECT node FROM node_away)) "
         "OR EXISTS (SELECT 1 FROM backup_check c JOIN vm_backup b ON b.id = c.backup WHERE b.vm = ?1 "
         "AND c.destination = ?2 AND stage IN ('repairing', 'pruning') AND c.node NOT IN (SELECT node FROM node_away))",

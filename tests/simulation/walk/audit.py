@@ -31,6 +31,7 @@ _EVENTS_OF_NODES = {
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
     "node.replication-address",
+    "recovery-key.joined",
     *("destination.added", "recovery-key.created", "recovery-key.rotated", "vm.backup-failed", "vm.backup-damaged"),
     *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained"),
     *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.device-lost", "vm.start-failed", "vm.migration-asked"),

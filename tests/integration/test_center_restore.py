@@ -68,7 +68,7 @@ def test_new_host_restores_from_a_destination_and_the_key(start_node: StartNode,
     write_token(lost, "billing")
     create_join_token(lost)
     password = pki_file(lost, "first-password")[0]
-    lost.call("POST", "/v1/sessions", {"email": "admin@local", "password": password})
+    lost.call("POST", "/v1/auth/login", {"email": "admin@local", "password": password})
     assert rows(lost, "SELECT * FROM session")
     wait_for_operation(lost, lost.call("POST", "/v1/backups", {"destination": "nas"}))
     checksum, cluster = access_checksum(lost), membership(lost)["cluster"]
@@ -94,7 +94,7 @@ def test_new_host_restores_from_a_destination_and_the_key(start_node: StartNode,
     assert (membership(node)["cluster"], access_checksum(node), recovery_key(node)) == (cluster, checksum, key)
     assert rows(node, "SELECT * FROM session") == rows(node, "SELECT * FROM vm") == []
     assert rows(node, "SELECT * FROM join_token WHERE revoked_at_ms IS NULL") == []
-    assert rows(node, "SELECT id FROM expected_vm") == [{"id": vm}]
+    assert rows(node, "SELECT vm AS id FROM expected_vm") == [{"id": vm}]
     assert pki_file(node, "cluster.key")[1:] == old_keys
     node.wait_until(lambda: rows(node, "SELECT * FROM ca"), "the new CA")
     assert [row["certificate"].splitlines() for row in rows(node, "SELECT * FROM ca")] == [pki_file(node, "ca.crt")]
@@ -113,6 +113,7 @@ def test_refused_restore_changes_nothing(start_node: StartNode, tmp_path: Path) 
     archive, key = back_up(running), recovery_key(running)
     damaged = tmp_path / "damaged.tar.zst"
     damaged.write_bytes(archive.read_bytes().replace(archive.read_bytes()[2000:2016], bytes(16)))
+    token = running.call("POST", "/v1/tokens", {"name": "remote", "role": "admin"})["token"]
     before = [(member_id(node), access_checksum(node)) for node in (running, other)]
     for node, file, options, code in (
         (running, archive, {}, "cluster-running"),
@@ -125,6 +126,8 @@ def test_refused_restore_changes_nothing(start_node: StartNode, tmp_path: Path) 
     ):
         assert request_restore(node, file, **options)["code"] == code
         assert [*node.root.glob(f"{HOME}/join/*"), *node.root.glob(f"{HOME}/center-backup/*")] == []
+    remote = ("--url", f"https://127.0.0.1:{running.port}", "--token", token)
+    assert "(local-only)" in run_cli(running, "restore", str(archive), "--replace-cluster", "--yes", *remote).stderr
     assert [(member_id(node), access_checksum(node)) for node in (running, other)] == before
 
 

@@ -134,8 +134,8 @@ class DownloadArchive(Job[int], frozen=True, kw_only=True):
     archive: StoredArchive
 
 
-class DeleteArchive(Job[None], frozen=True, kw_only=True):
-    """Delete an archive on a destination, if it exists."""
+class DeleteArchive(Job[bool], frozen=True, kw_only=True):
+    """Delete an archive on a destination. The result is whether it existed."""
 
     function = "center.delete"
     destination: DestinationSpec

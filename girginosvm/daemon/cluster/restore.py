@@ -59,8 +59,11 @@ class RestoreService:
 
     async def handle(self, request: RestoreCenter, caller: Caller) -> Result:
         """Show what a restore would do, or with ``confirm`` begin it. Until the state is staged, nothing changes."""
-        actor, context = _require_root(request, caller), self._context
-        path = _require_file(request.file)
+        # A client that goes away must not leave a staged state without the restart.
+        return await asyncio.shield(self._restore(request, _require_root(request, caller)))
+
+    async def _restore(self, request: RestoreCenter, actor: Actor) -> Result:
+        context, path = self._context, _require_file(request.file)
         keys = await self._keys(request)
         state_swap.check_swappable(context.settings.path())
         async with scratch_directory(context.settings) as scratch:

@@ -93,7 +93,9 @@ class RemoveCenterBackup(Command, frozen=True, kw_only=True):
             )
         if not found and self.destination and not self.node and is_archive_name(self.name):
             # A restored database does not know the archives that were made after it.
-            found = [service.insert_backup(tx, tx.new_id(), self.name, tx.node, destination=self.destination)]
+            found = [
+                service.insert_backup(tx, tx.new_id(), self.name, tx.node, destination=self.destination, taken_at_ms=0)
+            ]
         if not found:
             raise backup_missing(self.name)
         return CenterBackupWork(self.name, service.remove_center_backup(tx, found[0]))

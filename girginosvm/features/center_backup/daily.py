@@ -13,6 +13,7 @@ from girginosvm.features.center_backup import local_files
 from girginosvm.features.center_backup.reports import ArchiveFacts
 from girginosvm.features.center_backup.writing import write_archive
 from girginosvm.features.context import NodeContext
+from girginosvm.features.membership.service import list_cas
 from girginosvm.features.membership.votes import reported_voters
 from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.work_queue import WorkQueue
@@ -40,7 +41,7 @@ class DailyBackupReconciler:
     """Writes one archive each day, and then deletes the oldest daily ones of this cluster."""
 
     name = "center_backup"
-    watched_tables = ("member_vote",)
+    watched_tables = ("member_vote", "ca")
     resync_s = 300.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -69,7 +70,8 @@ class DailyBackupReconciler:
     def _is_responsible(self, reader: Reader) -> bool:
         voters = reported_voters(reader)
         is_alone = not reader.one("SELECT 1 FROM member WHERE id <> ? LIMIT 1", (self._context.node,))
-        return reader.level >= FIRST_LEVEL and (is_alone or self._context.node in voters)
+        is_set_up = reader.level >= FIRST_LEVEL and bool(list_cas(reader))
+        return is_set_up and (is_alone or self._context.node in voters)
 
     async def _own(self) -> list[ArchiveFacts]:
         found = await asyncio.to_thread(local_files.list_archives, self._context.settings.root)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.backup import archives
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup_destination.service import load_destination
 from girginosvm.features.center_backup import local_files, requests
@@ -54,7 +54,7 @@ async def _find_destination(context: NodeContext, name: str) -> str:
     rows = await context.read(lambda reader: select_backups(reader, "name = ? AND destination <> ''", name))
     if rows:
         return rows[0].destination
-    raise Conflict(
+    raise NotFound(
         "backup-missing",
         phrase("the cluster knows no destination with the archive {name}", name=name),
         hint=phrase("name one with --destination; copy an archive on another node with scp"),

@@ -11,6 +11,7 @@ from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem
 from girginosvm.core.failpoints import failpoint
 from girginosvm.features.backup_destination.service import load_destination
 from girginosvm.features.center_backup import local_files
+from girginosvm.features.center_backup.commands import backup_missing
 from girginosvm.features.center_backup.daily import FIRST_LEVEL
 from girginosvm.features.center_backup.records import StoredBackup, select_backups
 from girginosvm.features.center_backup.reports import (
@@ -101,4 +102,6 @@ class CenterBackupReconciler:
             await asyncio.to_thread(local_files.delete_archive, context.settings.root, row.name)
             return
         destination = await load_destination(context, row.destination)
-        await context.workers.run(DeleteArchive(destination=destination, cluster=context.cluster, name=row.name))
+        job = DeleteArchive(destination=destination, cluster=context.cluster, name=row.name)
+        if not await context.workers.run(job) and not row.taken_at_ms:
+            raise backup_missing(row.name)

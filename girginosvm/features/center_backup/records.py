@@ -12,7 +12,7 @@ class StoredBackup(Record, frozen=True, kw_only=True):
     """An archive on a destination, or in the directory of ``node`` if ``destination`` is empty.
 
     ``cluster`` is empty until the node has written the archive. ``keep``: how many backups of its policy stay when it
-    is complete; 0 for all.
+    is complete; 0 for all. ``taken_at_ms`` is 0 for an archive that a user has named, and that may not exist.
     """
 
     id: str

@@ -128,10 +128,12 @@ def download(job: archives.DownloadArchive, progress: ReportProgress) -> int:
         return file.stat().st_size
 
 
-def delete(job: archives.DeleteArchive, progress: ReportProgress) -> None:
+def delete(job: archives.DeleteArchive, progress: ReportProgress) -> bool:
     """See ``DeleteArchive``."""
     with open_destination(job.destination, retry_s=_INTERACTIVE_RETRY_S) as destination:
+        existed = job.name in destination.list_files(archives.destination_directory(job.cluster))
         destination.delete(_path(job.cluster, job.name))
+        return existed
 
 
 @contextlib.contextmanager
@@ -152,6 +154,8 @@ def _host_errors(failed_action: Message) -> Iterator[None]:
     try:
         yield
     except OSError as error:
+        if error.filename:
+            failed_action = phrase("{subject}: {reason}", subject=failed_action, reason=error.filename)
         raise disk_error("archive-failed", failed_action, error) from error
 
 

@@ -20,6 +20,8 @@ SINGLE_NODE_FILES = (
     "bookings.py",
     "channel_process.py",
     "closed_interfaces.py",
+    "daily.py",
+    "local_files.py",
     "examine_adopted.py",
     "file_users.py",
     "evacuation_reconciler.py",

@@ -74,7 +74,7 @@ def test_backup_is_written_listed_downloaded_and_deleted(start_node: StartNode, 
     assert (listed(node), listed(node, "?destination=nas")) == ([], [])
     assert node.call("DELETE", f"/v1/backups/{name}", {})["code"] == "backup-missing"
     unlisted = node.call("DELETE", f"/v1/backups/{name}", {"destination": "nas"})
-    assert wait_for_operation(node, unlisted)["problem_code"] == "backup-missing"
+    assert wait_for_operation(node, unlisted)["problem"]["code"] == "backup-missing"
 
 
 def test_failed_backup_is_not_listed_and_the_next_one_works(start_node: StartNode) -> None:

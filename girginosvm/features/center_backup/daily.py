@@ -40,7 +40,7 @@ def superfluous(own: Sequence[ArchiveFacts], newest: str, keep: int) -> list[str
 class DailyBackupReconciler:
     """Writes one archive each day, and then deletes the oldest daily ones of this cluster."""
 
-    name = "center_backup"
+    name = "daily-center-backup"
     watched_tables = ("member_vote", "ca")
     resync_s = 300.0
 
@@ -86,4 +86,4 @@ class DailyBackupReconciler:
         if not await context.read(is_paused):
             for old in superfluous(await self._own(), name, settings.center_backup_keep):
                 await asyncio.to_thread(local_files.delete_archive, settings.root, old)
-        context.trigger(self.name)
+        context.trigger("center_backup")

@@ -44,6 +44,7 @@ def _store_facts(tx: Tx, backup: str, facts: ArchiveFacts) -> None:
     "POST /v1/backups/report",
     permission="backup.report",
     summary="Report the end of the work on a backup of the center",
+    audit="report the work on the backup {backup} of the center",
     response=Answer,
     levels=(3,),
 )
@@ -94,6 +95,7 @@ class ReportCenterBackup(Command, frozen=True, kw_only=True):
     "POST /v1/backups/files",
     permission="backup.report",
     summary="Report the archives in the directory of a node",
+    audit="report the archives on node {node}",
     response=Answer,
     levels=(3,),
 )
@@ -122,6 +124,7 @@ class ReportLocalArchives(Command, frozen=True, kw_only=True):
     "POST /v1/backups/restored",
     permission="backup.report",
     summary="End the access that a restored database would give back",
+    audit="revoke the join tokens and CAs of the restored database",
     response=Answer,
     levels=(3,),
 )

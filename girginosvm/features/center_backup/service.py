@@ -74,5 +74,5 @@ def forget_node(tx: Tx, node: str) -> None:
 
 def forget_all_nodes(tx: Tx, _: str) -> None:
     """Forget the files and the work of all nodes after a restore. Each host reports its files again."""
-    for node in tx.column("SELECT DISTINCT node FROM center_backup ORDER BY node"):
+    for node in dict.fromkeys(tx.column("SELECT node FROM center_backup ORDER BY id")):
         forget_node(tx, node)

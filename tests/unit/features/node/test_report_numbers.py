@@ -40,6 +40,8 @@ UNNUMBERED = {
     "ReportVmBackup",  # names its backup
     "ReportVmBackupDeletion",  # is sent by the only node that deletes the backup
     "ReportBackupCheck",  # names its operation
+    "ReportCenterBackup",  # names its backup and the state that it ends
+    "ReportLocalArchives",  # is repeated until the database has it
     "ReportScan",  # names the log index of its request
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe

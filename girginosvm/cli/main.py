@@ -27,7 +27,7 @@ from girginosvm.cli.parsing import arguments, command_parser, secret_input
 from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
-_MAX_RESTORED_VMS: Final = 100_000
+_MAX_RESTORED_VMS: Final = 10_000
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
 # The agent answers these commands after it has read a whole archive.
 _TRANSFERS: Final = ("restore", "backup download")

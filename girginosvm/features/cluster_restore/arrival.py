@@ -49,7 +49,7 @@ def replaces(tx: Tx, present: Vm, node: str, found: Return) -> bool:
     is_moving = tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (present.id,))
     if row is None or present.node == node or is_moving:
         raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
-    is_used = row.is_used or (row.state == "returned" and present.node != row.brought_to)
+    is_used = row.is_used or (present.power == "on" if row.state == "restored" else present.node != row.brought_to)
     runs = has_guest(tx, present.id) or present.power == "on"
     claim = Claim(generation=row.brought_generation, has_guest=runs, is_used=is_used)
     if not newcomer_wins(claim, Claim(generation=found.generation, has_guest=found.has_guest)):

@@ -23,7 +23,7 @@ from girginosvm.state.records import Database, Record
 
 _CHANGED: Final = """SELECT * FROM (
   SELECT vm.name, vm.project, ifnull(node.name, vm.node) AS node, e.rival AS other_node, vm.id, trim(CASE
-    WHEN e.is_new THEN 'new' WHEN e.state = 'restored' THEN 'restored' ELSE
+    WHEN e.state = 'restored' THEN 'restored' WHEN e.is_new THEN 'new' ELSE
       iif(node.name <> e.node_name, ' moved', '') || iif(vm.name <> e.name OR vm.project <> e.project, ' renamed', '')
       || iif(vm.vcpu <> e.vcpu OR vm.memory_bytes <> e.memory_bytes, ' resized', '')
       || iif(e.brought_generation <> e.generation, ' modified', '')

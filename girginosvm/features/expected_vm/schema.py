@@ -5,7 +5,7 @@ the backup did not have it. ``brought_generation``: the generation in the databa
 and ``brought_to``: the ID of that host's node. ``rival``: the name of another node that had the VM, too.
 
 ``is_held``: it had no guest when it returned, so its disks may be old ones. ``resumes``: the confirmation starts it.
-``is_used``: a user has started it since, or has confirmed it as it is.
+``is_used``: a user has started it since, or has confirmed it while it ran.
 
 The addresses of a missing VM stay in the tables of leases until the confirmation. The rows outlive that, for hosts
 that join later.
@@ -31,8 +31,8 @@ CREATE TABLE expected_vm (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX expected_vm_name ON expected_vm (name, project);
 CREATE TRIGGER expected_vm_switched AFTER UPDATE OF power ON vm BEGIN
-  UPDATE expected_vm SET resumes = 0, is_held = is_held AND new.power = 'off', is_used = is_used OR new.power = 'on'
-    WHERE vm = new.id;
+  UPDATE expected_vm SET resumes = 0, is_held = is_held AND new.power = 'off',
+    is_used = is_used OR new.power = 'on' OR (state = 'restored' AND old.power = 'on') WHERE vm = new.id;
 END;
 """,
         level=3,

@@ -6,7 +6,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.expected_vm.records import ExpectedVm, find_expected
 from girginosvm.features.network import expected_leases
-from girginosvm.features.restore_pause import is_paused
+from girginosvm.features.restore_pause import is_paused, restored_at_ms
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -64,6 +64,10 @@ def take_over(tx: Tx, vm: str) -> ExpectedVm | None:
     deleted again, the original counts as missing as before.
     """
     row = find_expected(tx, vm)
+    if row is None and restored_at_ms(tx):  # it may be newer than the backup of the center, and its host may return
+        sizes = {"generation": 0, "vcpu": 0, "memory_bytes": 0}
+        tx.insert("expected_vm", vm=vm, name="", project="", node_name="", state="restored", is_new=1, **sizes)
+        require_no_other_guest(tx, vm)
     if row is None or row.state != "missing":
         return None
     require_no_other_guest(tx, vm)
@@ -107,14 +111,17 @@ def put_back(tx: Tx, row: ExpectedVm) -> None:
 
 
 def accept(tx: Tx, except_for: list[str]) -> None:
-    """End all reservations, and count the VMs that have returned as being in use, but for those with these IDs."""
+    """End all reservations, and release the VMs that have returned without a guest, but for those with these IDs."""
     expected_leases.release_all(tx)
-    tx.execute("UPDATE expected_vm SET is_held = 0, resumes = 0, is_used = 1 WHERE state = 'returned'")
+    tx.execute(
+        "UPDATE expected_vm SET is_used = is_used OR NOT is_held, is_held = 0, resumes = 0 WHERE state = 'returned'"
+    )
     for vm in except_for:
-        tx.execute("UPDATE expected_vm SET is_held = 1, is_used = 0 WHERE vm = ?", (vm,))
+        tx.execute("UPDATE expected_vm SET is_held = 1 WHERE vm = ?", (vm,))
 
 
 def forget(tx: Tx, vm: str) -> None:
     """Delete the row of a VM that is deleted. If that was restored from a backup, its original is missing again."""
-    if not tx.execute("UPDATE expected_vm SET state = 'missing' WHERE vm = ? AND state = 'restored'", (vm,)):
+    sql = "UPDATE expected_vm SET state = 'missing' WHERE vm = ? AND state = 'restored' AND NOT is_new"
+    if not tx.execute(sql, (vm,)):
         tx.execute("DELETE FROM expected_vm WHERE vm = ?", (vm,))

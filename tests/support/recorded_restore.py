@@ -1,0 +1,36 @@
+"""The part of the recorded log in which the center is restored, and two hosts bring the same VM. It comes last."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from girginosvm.features.cluster_restore.arrival import Return
+from girginosvm.features.cluster_restore.commands import RestoreCluster
+from girginosvm.features.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
+from girginosvm.features.firewall.rules import FirewallRule
+from girginosvm.features.join.returning_settings import ReturningGroup, ReturnSettings
+from girginosvm.features.replica.returning_copies import CopiedDisk, ReturningCopy
+from tests.support.log_recorder import ADA, LogRecorder
+from tests.support.member_records import VM_ID, add_member, import_vm
+
+_FIRST, _SECOND = (f"{digit * 8}-2222-7333-8444-666666666666" for digit in "89")
+
+
+def record_cluster_restore(log: LogRecorder) -> None:
+    if log.engine.reader.level < 3:
+        return
+    log.expect_refusal("restore-not-pending", ConfirmRestore(confirm=True))
+    first = RestoreCluster(member=_FIRST, name="r1", restore=_FIRST, backup="center", backup_at_ms=1, backup_index=9)
+    log.run(first, node=_FIRST)
+    for generation, (node, name) in enumerate(((_FIRST, "r1"), (_SECOND, "r2")), start=4):
+        add_member(log.engine, node, name)
+        group = ReturningGroup("returned", (FirewallRule(protocol="tcp", ports=str(generation)),))
+        log.run(ReturnSettings(node=node, name=name, groups=(group,)), node=node)
+        found = Return(generation=generation, has_guest=False, may_resume=True)
+        log.run(replace(import_vm(node), generation=generation, returns=found), node=node)
+    disks = (CopiedDisk(0, 1000, "/srv/shop-0.raw", 1),)
+    copy = ReturningCopy(vm=VM_ID, port=7789, number=1, detached=False, is_incomplete=False, disks=disks)
+    log.run(ReturnCopy(node=_FIRST, copy=copy), node=_FIRST)
+    log.run(ReportCopyEnded(node=_FIRST, vm=VM_ID), node=_FIRST)
+    assert log.run(ConfirmRestore(confirm=True), actor=ADA)["vms_started"] == 1

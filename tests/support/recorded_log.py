@@ -73,6 +73,7 @@ from tests.support.recorded_plans import record_plans
 from tests.support.recorded_processors import record_processors
 from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
+from tests.support.recorded_restore import record_cluster_restore
 from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
 
@@ -107,6 +108,7 @@ def record_log(engine: Engine) -> None:
         record_center_backups,
         record_recovery_keys,
         record_expiry,
+        record_cluster_restore,
     )
     for record_section in sections:
         record_section(log)

@@ -1234,6 +1234,7 @@ export default {
   "checked.machines": "VMs",
   "checked.failover": "Failover",
   "checked.verification": "Verification of backups",
+  "checked.restore": "Restore of the center",
   "checked.probes": "Probes between nodes",
   "checked.replication": "Replicated disks",
   "checked.pool": "Storage pools",

@@ -1234,6 +1234,7 @@ export default {
   "checked.machines": "Sanal makineler",
   "checked.failover": "Yük devretme",
   "checked.verification": "Yedeklerin doğrulanması",
+  "checked.restore": "Merkezin geri yüklenmesi",
   "checked.probes": "Düğümler arası yoklamalar",
   "checked.replication": "Kopyalanan diskler",
   "checked.pool": "Depolama havuzları",

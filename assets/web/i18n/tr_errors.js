@@ -2,6 +2,16 @@
 export default {
   // Kinds of objects, for the placeholder {resource}.
   "cannot accept storage pool {pool} now: node {node} is unreachable": "{pool} depolama havuzu şu anda kabul edilemiyor: {node} düğümüne erişilemiyor",
+  "the center was restored from a backup": "merkez bir yedekten geri yüklendi",
+  "the name {name} in project {project} is reserved for a VM that is missing since the restore": "{project} projesindeki {name} adı, geri yüklemeden beri eksik olan bir sanal makineye ayrılmış",
+  "{address} is reserved for VM {name}, which is missing since the restore": "{address}, geri yüklemeden beri eksik olan {name} sanal makinesine ayrılmış",
+  "let its host join, or confirm the restore; girginosvm cluster restored shows it": "sunucusunu kümeye katın ya da geri yüklemeyi onaylayın; durumu girginosvm cluster restored gösterir",
+  "this VM already runs on node {node}, as an unmanaged VM": "bu sanal makine {node} düğümünde yönetilmeyen bir sanal makine olarak zaten çalışıyor",
+  "shut it down there first; girginosvm vm list --foreign shows it": "önce orada kapatın; girginosvm vm list --foreign onu gösterir",
+  "no restore of the center waits for its confirmation": "merkezin onay bekleyen bir geri yüklemesi yok",
+  "this frees the names and addresses of all missing VMs, and starts stopped ones": "bu işlem eksik sanal makinelerin adlarını ve adreslerini serbest bırakır, durmuş olanları başlatır",
+  "the cluster from before the restore still works, and would take over this node's VMs": "geri yüklemeden önceki küme hâlâ çalışıyor ve bu düğümün sanal makinelerini devralır",
+  "delete its retained disks first (girginosvm storage disk list), or choose another node": "önce o düğümde saklanan diskleri silin (girginosvm storage disk list) ya da başka bir düğüm seçin",
   "libvirt does not describe {domain}": "libvirt, {domain} hakkında bilgi vermiyor",
   "dead_after cannot be longer than stale_after, which is {stale_after_s} s": "dead_after, {stale_after_s} sn olan stale_after değerinden uzun olamaz",
   "choose a shorter time or off, or raise GIRGINOSVM_STALE_AFTER": "daha kısa bir süre ya da off seçin veya GIRGINOSVM_STALE_AFTER değerini artırın",

@@ -386,6 +386,7 @@ export default {
   "title.user-missing": "Kullanıcı bulunamadı",
   "title.vm-adopted": "Yönetime alınan sanal makinenin aygıtları değiştirilemez",
   "title.vm-ambiguous": "Birden çok projede bu adda sanal makine var",
+  "title.restore-not-pending": "Onay bekleyen bir geri yükleme yok",
   "title.vm-brought": "Sanal makine zaten kümede",
   "title.vm-busy": "Sanal makinenin son isteği henüz yerine getirilmedi",
   "title.vm-deleted": "Küme bu sanal makineyi silmiş",

@@ -16,7 +16,9 @@ from girginosvm.features.firewall.records import group_named
 from girginosvm.features.firewall.rules import FirewallRule
 from girginosvm.features.join.conflicts import find_network_conflict, find_pool_conflict
 from girginosvm.features.membership.responses import NodeInventory
+from girginosvm.features.network.records import all_networks
 from girginosvm.features.node import service as nodes
+from girginosvm.features.storage.records import find_pool_by_name
 from girginosvm.features.vm_plan.service import Plan, insert_missing_plan
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
@@ -55,10 +57,12 @@ class ReturnSettings(Command, frozen=True, kw_only=True):
             insert_missing_plan(tx, plan)
         for network in self.used.networks:
             if find_network_conflict(tx, network, self.used):
-                self._remove_unused(tx, "network", "name = ? OR bridge = ?", network.name, network.bridge)
+                for other in all_networks(tx):
+                    if other.name == network.name or other.bridge == network.bridge:
+                        self._remove_unused(tx, "network", other.id, other.name)
         for pool in self.used.pools:
-            if find_pool_conflict(tx, pool):
-                self._remove_unused(tx, "pool", "name = ?", pool.name)
+            if find_pool_conflict(tx, pool) and (existing := find_pool_by_name(tx, pool.name)):
+                self._remove_unused(tx, "pool", existing.id, existing.name)
         return {"node": self.node}
 
     def _add_group(self, tx: Tx, group: ReturningGroup) -> None:
@@ -71,9 +75,8 @@ class ReturnSettings(Command, frozen=True, kw_only=True):
             text = event_text("group.differs", name=group.name, node=self.name)
             tx.event("group.differs", "group", existing.id, text, rules=rules)
 
-    def _remove_unused(self, tx: Tx, kind: Kind, condition: str, *values: str) -> None:
-        for object_id, name in tx.mapping(f"SELECT id, name FROM {kind} WHERE {condition} ORDER BY id", values).items():
-            if removals.find_obstacle(tx, tx.holdings, kind, object_id) is None:
-                removals.delete(tx, kind, object_id)
-                add_note(tx, kind, name, self.name)
-                tx.event(f"{kind}.replaced", kind, object_id, event_text(f"{kind}.replaced", name=name, node=self.name))
+    def _remove_unused(self, tx: Tx, kind: Kind, object_id: str, name: str) -> None:
+        if removals.find_obstacle(tx, tx.holdings, kind, object_id) is None:
+            removals.delete(tx, kind, object_id)
+            add_note(tx, kind, name, self.name)
+            tx.event(f"{kind}.replaced", kind, object_id, event_text(f"{kind}.replaced", name=name, node=self.name))

@@ -46,13 +46,13 @@ def has_mac(db: Database, mac: str) -> bool:
 def release(tx: Tx, vm: str) -> None:
     """Delete the leases of a missing VM, and record who had them."""
     released.record(tx, vm, "")
-    _delete(tx, "e.vm = ?2", vm)
+    _delete(tx, "e.vm = ?1", vm)
 
 
 def release_all(tx: Tx) -> None:
     """Delete the leases of all missing VMs."""
     released.record_all_without_vm(tx)
-    _delete(tx, "?2", 1)
+    _delete(tx, "?1", 1)
 
 
 def give_way(tx: Tx, network: str, mac: str, addresses: tuple[str, ...]) -> None:
@@ -61,21 +61,26 @@ def give_way(tx: Tx, network: str, mac: str, addresses: tuple[str, ...]) -> None
         return
     macs = [other for text in addresses if text for other in _holders(tx, "mac", network, text)]
     for each in (mac, *macs):
-        _delete(tx, "mac = ?2", each)
+        _delete(tx, "mac = ?1", each)
 
 
 def delete_with_network(tx: Tx, network: str) -> None:
     """Delete the leases of missing VMs in a network that is deleted."""
-    _delete(tx, "network = ?2", network)
+    _delete(tx, "network = ?1", network)
 
 
 def _delete(tx: Tx, condition: str, value: str | int) -> None:
+    def leases(table: str) -> str:
+        return (
+            f"FROM {table} JOIN expected_vm e USING (vm) JOIN network ON network.id = network "
+            f"WHERE {condition} AND {_HAS_NO_VM}"
+        )
+
     for table in _TABLES:
-        leases = f"FROM {table} JOIN expected_vm e USING (vm) JOIN network ON network.id = network"
-        where = f"WHERE {condition} AND {_HAS_NO_VM}"
         tx.execute(
             "INSERT OR REPLACE INTO lease_history SELECT text || ' ' || mac || ' ' || at_ms, text, mac, network.name, "
-            f"vm, e.name, e.project, external_id, at_ms, ?1 {leases} {where} ORDER BY mac",
-            (tx.log_time_ms, value),
+            f"vm, e.name, e.project, external_id, at_ms, ?2 {leases(table)} ORDER BY mac",
+            (value, tx.log_time_ms),
         )
-        tx.execute(f"DELETE FROM {table} WHERE mac IN (SELECT mac {leases} {where})", (0, value))
+    tx.execute(f"DELETE FROM lease WHERE mac IN (SELECT mac {leases('lease')})", (value,))
+    tx.execute(f"DELETE FROM lease6 WHERE mac IN (SELECT mac {leases('lease6')})", (value,))

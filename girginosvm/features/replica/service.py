@@ -297,12 +297,12 @@ def free_minor(tx: Tx) -> int:
     A disk has the same number on every node, so that the VM can run on each. After a restore of the center, hosts use
     numbers that the database does not know.
     """
-    first = tx.value("SELECT first_minor FROM cluster_restore WHERE confirmed_at_ms = 0") or _FIRST_MINOR
+    first = tx.value("SELECT max(first_minor) FROM cluster_restore WHERE confirmed_at_ms = 0") or _FIRST_MINOR
     row = tx.all(
         "WITH used AS (SELECT minor FROM replica_disk UNION ALL SELECT minor FROM disk_change UNION ALL "
         "SELECT value ->> 'minor' FROM waiting_copy, json_each(copy, '$.disks')) "
         "SELECT minor + 1 AS minor FROM (SELECT ?1 AS minor UNION ALL SELECT minor FROM used WHERE minor > ?1) "
-        "WHERE minor + 1 NOT IN (SELECT minor FROM used) ORDER BY 1 LIMIT 1",
+        "WHERE minor + 1 NOT IN (SELECT minor FROM used) ORDER BY minor LIMIT 1",
         (first - 1,),
     )[0]
     return int(row["minor"])

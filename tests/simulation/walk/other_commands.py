@@ -26,6 +26,7 @@ LEFT_OUT = {
     },
     "a backup of the center concerns no VM": {"center_backup"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
+    "it follows a restore of the center; see test_restored_center.py": {"cluster_restore", "ReturnSettings"},
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},
     "it changes no VM, only where a new one is placed or which address it gets": {
         "SetDomain",

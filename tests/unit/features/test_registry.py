@@ -219,5 +219,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "disk-change",
             "backup_check",
             "backup_policy",
+            "waiting-copies",
         ],
     ]

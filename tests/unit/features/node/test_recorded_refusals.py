@@ -15,6 +15,8 @@ from girginosvm.features.backup_policy import steps as policy_steps
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
+from girginosvm.features.cluster_restore.commands import RestoreCluster
+from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.failback.commands import FailBackAutomatically
@@ -27,6 +29,7 @@ from girginosvm.features.host_shutdown.commands import BeginHostShutdown, EndHos
 from girginosvm.features.image.commands import RecordImage, ReportImage
 from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.join.commands import JoinVm
+from girginosvm.features.join.returning_settings import ReturnSettings
 from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
 from girginosvm.features.lost_devices.commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.membership.ca_rotation import ReportCaTrust
@@ -46,6 +49,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
+from girginosvm.features.replica.returning_copies import ReturningCopy
 from girginosvm.features.replication_network.commands import ReportReplicationAddress
 from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.schedule.commands import RunSchedule
@@ -137,6 +141,14 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "RecordRecovery": lambda: RecordRecovery(
         member=NODE, recovery="r", gone=(), last_index=1, last_term=1, proof="a test"
     ),
+    "RestoreCluster": lambda: RestoreCluster(
+        member=NODE, name="h1", restore="r", backup="b", backup_at_ms=1, backup_index=1
+    ),
+    "ReturnSettings": lambda: ReturnSettings(node=NODE, name="h1"),
+    "ReturnCopy": lambda: ReturnCopy(
+        node=NODE, copy=ReturningCopy(vm="v", port=7789, number=1, detached=False, is_incomplete=False, disks=())
+    ),
+    "ReportCopyEnded": lambda: ReportCopyEnded(node=NODE, vm="v"),
     "ReportTrust": lambda: ReportCaTrust(member="11111111-2222-7333-8444-555555555555", trusts=1, shows=1),
     "ReportReplica": lambda: ReportReplica(vm="v", node=NODE, is_primary=True, disk="up-to-date", connection=""),
     "ReportReplicaRemoved": lambda: ReportReplicaRemoved(vm="v", node=NODE),

@@ -63,6 +63,7 @@ UNNUMBERED = {
     "ReportChallengePort",
     "ReportAcmeFailure",
     "ReportInstallation",
+    "ReportCopyEnded",
     "ReportTrust",
     "ReportAway",
     "ReportDisk",

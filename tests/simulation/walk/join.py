@@ -32,7 +32,7 @@ def detach(node):
     return Export(node_inventory(own.engine.reader, node.id), plan)
 
 
-async def join(world, node, cluster, exported):
+async def join(world, node, cluster, exported, *, imports=1):
     """Let a detached node join under a new ID. Raises the problem with which the cluster refuses it."""
     member, token_hash = world.new_id(), world.random_bytes(32).hex()
     await cluster.report("RecordJoinToken", token_hash=token_hash)
@@ -44,16 +44,22 @@ async def join(world, node, cluster, exported):
         release=__version__,
         level=REGISTRY.level,
     )
-    await arrive(world, node, cluster, member, exported)
+    await arrive(world, node, cluster, member, exported, imports=imports)
 
 
-async def arrive(world, node, cluster, member, exported):
-    """Let a node that the cluster has let in import what it brings, and start its agent."""
+async def arrive(world, node, cluster, member, exported, *, imports=1):
+    """Let a node that the cluster has let in import what it brings, and start its agent.
+
+    With several ``imports``, it is killed just before the end of each but the last.
+    """
     plan = node.host.settings.path("import-plan")
-    plan.write_bytes(exported.plan)
     node.id, node.cluster = member, cluster
     if node not in cluster.nodes:
         cluster.nodes.append(node)
-    await prepare_import(plan, node.create_context(node.propose))
-    await import_node(plan, member, node.name, node.read, node.propose, world.log)
+    prepared = exported.plan
+    for _ in range(imports):
+        plan.write_bytes(prepared)
+        await prepare_import(plan, node.create_context(node.propose))
+        prepared = plan.read_bytes()
+        await import_node(plan, member, node.name, node.read, node.propose, world.log)
     node.start()

@@ -15,6 +15,10 @@ from tests.support.fake_network import open_taps
 SMALL = {"image": "linux", "memory_mb": 512, "disk_gb": 10}
 
 
+def soak(value):
+    return pytest.param(value, marks=pytest.mark.soak)
+
+
 async def bring_back(run, backup, hosts, first, *others):
     await restore(run, backup, *hosts[first])
     await run.do("wait", seconds=20)
@@ -24,7 +28,7 @@ async def bring_back(run, backup, hosts, first, *others):
 
 async def let_join(run, hosts, name):
     node, exported = hosts[name]
-    await join.join(run.world, node, run.cluster, exported)
+    await join.join(run.world, node, run.cluster, exported, imports=2)
     await run.do("wait", seconds=20)
 
 
@@ -101,7 +105,7 @@ def test_vms_of_a_host_that_has_rebooted_start_only_at_the_confirmation():
     run_sequence(sequence)
 
 
-@pytest.mark.parametrize("order", [("h1", "h2", "h3"), ("h2", "h3", "h1"), ("h3", "h2", "h1")])
+@pytest.mark.parametrize("order", [("h2", "h3", "h1"), soak(("h1", "h2", "h3")), soak(("h3", "h2", "h1"))])
 def test_protected_vm_keeps_running_and_gets_both_copies_back(order):
     async def sequence(run):
         backup = back_up(run)  # the VM is not replicated yet
@@ -144,7 +148,7 @@ async def fail_over_after_backup(run, *, old_guest_runs):
     return backup, lose_cluster(run, {"h1": exported})
 
 
-@pytest.mark.parametrize("old_guest_runs", [False, True])
+@pytest.mark.parametrize("old_guest_runs", [True, soak(False)])
 @pytest.mark.parametrize("order", [("h1", "h2", "h3"), ("h2", "h1", "h3")])
 def test_vm_that_two_hosts_bring_stays_where_it_was_taken_over(order, old_guest_runs):
     async def sequence(run):

@@ -217,8 +217,8 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "reprotection",
             "replication-address",
             "disk-change",
+            "waiting-copies",
             "backup_check",
             "backup_policy",
-            "waiting-copies",
         ],
     ]

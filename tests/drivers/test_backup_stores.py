@@ -63,6 +63,13 @@ def server(request: pytest.FixtureRequest, servers: dict[str, Server], monkeypat
 
 @pytest.fixture
 def destination(server: Server) -> Iterator[Destination]:
+    """It retries, since WebDAV refuses one of two threads that create the same directory."""
+    with open_destination(server.spec(), retry_s=30 if isinstance(server, WebDav) else 0) as opened:
+        yield opened
+
+
+@pytest.fixture
+def impatient(server: Server) -> Iterator[Destination]:
     with open_destination(server.spec(), retry_s=0) as opened:
         yield opened
 
@@ -165,13 +172,13 @@ def test_test_leaves_no_file_and_no_process(server: Server) -> None:
 
 @on("local", "ftp", slow=("sftp", "webdav", "s3"))
 def test_server_that_is_away_is_no_missing_file(
-    server: Server, destination: Destination, top: str, monkeypatch: pytest.MonkeyPatch
+    server: Server, impatient: Destination, top: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    destination.write(f"{top}/file", b"data")
+    impatient.write(f"{top}/file", b"data")
     server.stop()
-    steps = (destination.read, destination.list_files, destination.delete, destination.delete_tree)
+    steps = (impatient.read, impatient.list_files, impatient.delete, impatient.delete_tree)
     try:
-        for step in (*steps, lambda path: destination.write(path, b"other")):
+        for step in (*steps, lambda path: impatient.write(path, b"other")):
             with pytest.raises(HostError) as raised:
                 step(f"{top}/file")
             assert raised.value.code == "destination-failed"

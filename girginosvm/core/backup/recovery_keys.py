@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import secrets
 from typing import Final
 
 from girginosvm.core.errors import Invalid, field_error
@@ -20,6 +21,11 @@ _LENGTH: Final = _DATA_CHARACTERS + _CHECKSUM_CHARACTERS
 _BARE_PREFIX: Final = PREFIX.replace("-", "")
 # The alphabet has none of these letters, so each can only be the character that it looks like.
 _LOOK_ALIKES: Final = str.maketrans("OI1B", "0LL8")
+
+
+def generate_key() -> str:
+    """Return the text of a new random key."""
+    return key_from_bytes(secrets.token_bytes(_KEY_BYTES))
 
 
 def key_from_bytes(secret: bytes) -> str:

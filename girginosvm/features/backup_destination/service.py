@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable
 from typing import Annotated
 
 import msgspec
 
 from girginosvm.core.backup.destinations import DestinationSpec, RecoveryKey
-from girginosvm.core.backup.recovery_keys import key_from_bytes, key_id
+from girginosvm.core.backup.recovery_keys import generate_key, key_id
 from girginosvm.core.fields import field
 from girginosvm.features.backup_destination import records
 from girginosvm.features.backup_destination.key_commands import StoreRecoveryKey
@@ -59,7 +58,7 @@ def to_key(row: StoredKey, decrypt: Callable[[str], str]) -> RecoveryKey:
 
 def new_key(origin: KeyOrigin) -> StoreRecoveryKey:
     """Return the command that stores a new random key."""
-    text = key_from_bytes(secrets.token_bytes(32))
+    text = generate_key()
     return StoreRecoveryKey(id=key_id(text), text=text, origin=origin)
 
 

@@ -73,6 +73,29 @@ async def begin_long_backup(run, vm="web"):
     await until(lambda: details.id in run.cluster.node(details.node).host.state.section("exports"))
 
 
+def end_exports_slowly(run):
+    """Work that does not wait for the end of an export on h1 then meets it."""
+    exports = run.cluster.node("h1").host.disk_exports
+    finish = exports.finish
+
+    async def slow_finish(vm, *, succeeded):
+        await asyncio.sleep(10)
+        return await finish(vm, succeeded=succeeded)
+
+    exports.finish = slow_finish
+
+
+@with_destination
+async def test_requests_that_cannot_succeed_are_refused(run):
+    await step(run, "define_unmanaged_vm", node="h1", name="old")
+    await step(run, "AdoptVm", vm=run.cluster.list("ListVms", foreign=True, filter="name=old")[0].id)
+    assert await run.do("RunVmBackup", vm="old") == "vm-adopted"
+    assert await run.do("RunVmBackup", vm="web", destination="cloud") == "destination-missing"
+    assert await run.do("RemoveVmBackup", backup="0123abcd") == "vm-backup-missing"
+    await step(run, "add_destination", name="cloud")
+    assert await run.do("RunVmBackup", vm="web") == "body-invalid"
+
+
 @with_destination
 async def test_only_a_guest_that_has_kept_running_is_read_incrementally(run):
     assert [(await back_up(run)).is_incremental for _ in range(2)] == [False, True]
@@ -116,7 +139,7 @@ async def test_request_cancels_the_backup_and_is_not_held_back(run, name):
     if before:
         await step(run, before[0], **before[1])
     await begin_long_backup(run)
-    run.cluster.node("h1").host.state.section("delays")["disk_exports.finish"] = 3000
+    end_exports_slowly(run)
     await step(run, action, **fields)
     assert (outcome(run), outcome(run, kind), backups(run)) == ("backup-cancelled", "done", [])
     if run.find_vm("web"):
@@ -148,7 +171,7 @@ async def test_host_shutdown_cancels_the_backup(run):
 async def test_user_ends_a_backup_and_can_change_the_disks_at_once(run, action):
     await back_up(run)
     await begin_long_backup(run)
-    run.cluster.node("h1").host.state.section("delays")["disk_exports.finish"] = 3000
+    end_exports_slowly(run)
     fields = {"vm": "web"} if action == "CancelVmBackup" else {"operation": backups(run)[-1].operation}
     assert await run.do(action, **fields) == ""
     await step(run, "CreateSnapshot", vm="web", name="now")

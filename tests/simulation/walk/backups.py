@@ -130,4 +130,7 @@ BACKUP_COMMANDS = {
     "RemoveDestination": (1, lambda c: {"destination": _destination(c)}),
 }
 BACKUP_INCIDENTS = {"add_destination": (6, _add_destination)}
-BACKUP_REPORTS = {"BeginVmBackup", "ReportVmBackup", "ReportVmBackupDeletion", "ReportScan"}
+BACKUP_REPORTS = {
+    *("BeginVmBackup", "ReportVmBackup", "ReportVmBackupDeletion", "ReportScan"),
+    *("StoreDestination", "StoreRecoveryKey"),
+}

@@ -41,6 +41,7 @@ class ProgressPrinter:
         self._out = out
         self._terminal = terminal
         self._last_line = ""
+        self._last_tenth = -1
 
     def update(self, operation: dict[str, Any]) -> None:
         """Show the step and the progress of an operation."""
@@ -53,9 +54,9 @@ class ProgressPrinter:
         if self._terminal:
             self._write(f"\r\x1b[K{line}" if percent is None else f"\r\x1b[K{_with_bar(line, int(percent), speed)}")
         elif speed and percent is not None:
-            if (mark := f"{line} {percent // 10}") != self._last_line:
+            if (line, percent // 10) != (self._last_line, self._last_tenth):
                 self._write(f"{line} {percent} %{speed}\n")
-            line = mark
+            self._last_tenth = percent // 10
         elif line != self._last_line:
             self._write(line + "\n")
         self._last_line = line
@@ -75,9 +76,9 @@ class ProgressPrinter:
 
 
 def _speed(transfer: dict[str, Any]) -> str:
-    """Return rate and time left as the end of a line, as far as they are known."""
+    """Return rate and time left as the end of a line, if they are known and data is left."""
     rate, remaining_s = transfer.get("rate_bytes_s"), transfer.get("remaining_s")
-    if rate is None:
+    if rate is None or transfer.get("done_bytes", 0) == transfer.get("total_bytes"):
         return ""
     if remaining_s is None:
         return f", {format_size(rate)}/s"

@@ -11,7 +11,7 @@ from girginosvm.cli.display.progress import ProgressPrinter
 
 
 def operation(percent: int, rate: int | None = 150 << 20, remaining_s: int | None = 4000) -> dict[str, Any]:
-    transfer = {"rate_bytes_s": rate, "remaining_s": remaining_s}
+    transfer = {"done_bytes": percent, "total_bytes": 100, "rate_bytes_s": rate, "remaining_s": remaining_s}
     return {"subject_name": "web01", "step": "reading the disks", "progress": percent, "transfer": transfer}
 
 
@@ -33,6 +33,6 @@ def test_a_terminal_gets_one_line_that_fits(monkeypatch: pytest.MonkeyPatch, col
 
 def test_a_pipe_gets_a_line_for_each_tenth():
     printer = ProgressPrinter(out := io.StringIO(), False)
-    for percent in (1, 5, 12, 19, 20):
+    for percent in (1, 5, 12, 19, 20, 100):
         printer.update(operation(percent))
     assert [line.split()[4] for line in out.getvalue().splitlines()] == ["1", "12", "20"]

@@ -22,6 +22,20 @@ const ADMIN_ACTIONS = [
   "arpguard.change",
   "installation.create",
   "installation.read",
+  "destination.change",
+  "destination.test",
+  "destination.delete",
+  "recovery_key.read",
+  "recovery_key.show",
+  "recovery_key.change",
+  "restore.read",
+  "restore.confirm",
+  "vmbackup.scan",
+  "backuppolicy.change",
+  "backup.create",
+  "backup.delete",
+  "backup.download",
+  "backup.restore",
 ];
 // Forms, and the permission to send each.
 const FORM_PERMISSIONS = {

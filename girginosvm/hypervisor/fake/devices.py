@@ -115,7 +115,7 @@ class FakeVolumes:
         size_bytes = self._state.section("volumes").get(disk.path)
         if size_bytes is None:
             raise HostError("volume-failed", f"{disk.path}: No such file or directory")
-        path = self._state.path.with_name(f"{Path(disk.path).name}.filling")
+        path = Path(self._state.path).with_name(f"{Path(disk.path).name}.filling")
         try:
             with path.open("w+b") as file:
                 file.truncate(size_bytes)

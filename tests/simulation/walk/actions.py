@@ -23,6 +23,7 @@ _EITHER = (False, True)
 # The work goes on after `operation fail`. For these, the lists still show whether it has ended.
 _SHORT_OPERATIONS = ("vm.create", "vm.start", "vm.stop", "vm.reboot", "firewall.set")
 _LONG_OPERATIONS = ("vm.clone", "vm.copy", "vm.disk-add", "vm.rebuild", "vm.snapshot", "vm.set", "vm.migrate")
+_LONG_OPERATIONS += ("vm.restore",)
 _RULES = [{"protocol": "tcp", "ports": "22"}]
 
 

@@ -40,6 +40,7 @@ _EVENTS_OF_SCHEDULES = {
     *("schedule.failed", "schedule.missed", "vm.start-asked", "vm.stop-asked", "vm.reboot-asked"),
     *("vm.snapshot-created", "vm.snapshot-deleted", "vm.snapshot-left", "vm.task-failed"),
 }
+_EVENTS_AFTER_RESTORE = {"vm.replicas-asked", "vm.replicated", "vm.restore-unreplicated"}
 # These name whoever the event before them has named: a user, or a node that evacuates itself or cleans up.
 _BEGINNINGS = {
     "vm.migrated": ("vm.migration-asked",),
@@ -67,7 +68,7 @@ class Audit:
         self._requests = {}  # by the name of the user
         self._must_be_logged = []
         self._checked_index = defaultdict(int)  # by cluster
-        self._scheduled_vms = set()
+        self._scheduled_vms, self._restored_vms = set(), set()
         self._last_request, self._interrupted = {}, {}  # by subject; the latter for a VM that has joined again since
         self._last_actor = {}  # by the subject and the kind of the result that is still to come
 
@@ -122,6 +123,10 @@ class Audit:
             return  # so does one who ends a migration with --force
         if event.kind == "vm.task-failed" and event.text.endswith("taken over by its standby node"):
             return  # and the node or user that takes a VM over
+        if event.kind == "vm.restored":
+            self._restored_vms.add(event.subject_id)
+        if event.kind in _EVENTS_AFTER_RESTORE and event.subject_id in self._restored_vms:
+            return  # the node replicates the new disks in its own name
         if event.kind in _BEGINNINGS:
             if (begun_by := self._last_actor.get((event.subject_id, event.kind))) is not request:
                 yield f"{event.kind} names {event.actor} instead of {begun_by.user.name if begun_by else 'a node'}"

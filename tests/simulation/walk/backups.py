@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections import defaultdict
+from functools import partial
 from typing import NamedTuple
 
 from girginosvm.core.backup import vm_jobs
+from girginosvm.core.backup.restores import RestoreDisks
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.backup.reader import open_disk
+from tests.simulation.walk import vm_restores
 
 _MARKER_BYTES = 256
 
@@ -39,6 +42,7 @@ class Archive:
             vm_jobs.DeleteBackups: self._delete,
             vm_jobs.ListRepositories: self._list,
             vm_jobs.ReadRepositories: self._read,
+            RestoreDisks: partial(vm_restores.write_disks, self),
         }
         return workers
 
@@ -48,7 +52,7 @@ class Archive:
             each for snapshots in self.repositories.values() for each in snapshots.values() if each.backup == backup
         ]
 
-    async def _connect(self, seconds=0.5):
+    async def connect(self, seconds=0.5):
         await asyncio.sleep(seconds)
         if self.is_away:
             raise HostError("destination-failed", "the destination is away")
@@ -65,24 +69,24 @@ class Archive:
                 disks[name] = disk.read(0, _MARKER_BYTES).rstrip(b"\0").decode()
                 if parent and disk.changed_ranges() is not None and not list(disk.changed_ranges()):
                     assert parent.disks[name] == disks[name], "the bitmap refers to another backup"
-        await self._connect(self.duration_s)
+        await self.connect(self.duration_s)
         snapshot = f"{next(self._numbers):064x}"
         is_incremental = parent is not None and all(disk.is_incremental for disk in job.disks.values())
         snapshots[snapshot] = Saved(job.backup, disks, job.files, is_incremental)
         return vm_jobs.WrittenBackup(snapshot, 1, 1)
 
     async def _delete(self, job, progress):
-        await self._connect()
+        await self.connect()
         for snapshot in job.snapshots:
             self.repositories[job.repository.destination.name, job.repository.path].pop(snapshot, None)
         return ""
 
     async def _list(self, job, progress):
-        await self._connect()
+        await self.connect()
         return [path for name, path in self.repositories if name == job.destination.name]
 
     async def _read(self, job, progress):
-        await self._connect()
+        await self.connect()
         return [self._read_repository(job, path) for path in job.known]
 
     def _read_repository(self, job, path):

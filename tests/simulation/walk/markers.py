@@ -12,6 +12,7 @@ _BLANK = frozenset({""})
 _CHANGES = {
     "RevertSnapshot": "vm.snapshot-reverted",
     "RebuildVm": "vm.rebuilt",
+    "RestoreBackup": "vm.restored",
     "DetachDisk": "vm.disk-removed",
     "DestroyVm": "vm.destroying",
 }
@@ -98,6 +99,10 @@ class Markers:
         if command == "RevertSnapshot":
             self._set(vm.id, self._snapshot(vm, fields["snapshot"]))
             return []
+        if command == "RestoreBackup":
+            saved = fields["disks"].items()
+            self._set(vm.id, {int(name.removeprefix("disk").removesuffix(".raw")): {marker} for name, marker in saved})
+            return [(vm, disk.number, state.get(disk.number, _BLANK)) for disk in vm.disks if fields.get("replace")]
         numbers = list(state) if command == "DestroyVm" else [fields.get("number", 0)]
         self._set(vm.id, state | dict.fromkeys(numbers, _BLANK))
         return [(vm, number, state.get(number, _BLANK)) for number in numbers]

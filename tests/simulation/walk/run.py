@@ -33,7 +33,7 @@ class Run:
     def __init__(self, world, cluster):
         self.world, self.markers, self.history = world, Markers(), []
         self.cluster = self._main_cluster = cluster
-        self.audit, self._guest_states = Audit(), GuestStates()
+        self.audit, self.guest_states = Audit(), GuestStates()
         self._violations = []
         self._started = []  # the operations since the last check, each with its command and its line of the history
 
@@ -93,13 +93,13 @@ class Run:
         self._read_results()
         violations = [
             *(differences or self.markers.find_violations(self.cluster)),
-            *(() if differences else self._guest_states.find_violations(self.cluster)),
+            *(() if differences else self.guest_states.find_violations(self.cluster)),
             *self._violations,
             *self._find_bugs(),
         ]
         if violations:
             raise BrokenInvariant(violations, self)
-        await self._guest_states.write(self.cluster)
+        await self.guest_states.write(self.cluster)
         self.markers.write(self.cluster)
 
     def _record(self, text):
@@ -118,7 +118,11 @@ class Run:
             name, vms = command.single.action.name, {part.vm: vms[part.vm] for part in parts if not part.refusal}
         for vm in vms.values():
             self.markers.note(name, fields, vm, request, clone=result.get("vm"))
-            self._guest_states.note(name, fields, vm, clone=result.get("vm"))
+            self.guest_states.note(name, fields, vm, clone=result.get("vm"))
+        if name == "RestoreBackup":
+            saved, vm = self.world.archive.saved(fields["backup"])[-1], self.find_vm(result["vm"])
+            self.markers.note(name, fields | {"disks": saved.disks}, vm, request, clone=None)
+            self.guest_states.note_restore(vm, saved.files, request)
         if result.get("operation") and result.get("accepted") != 0:
             self.audit.expect_event(request)
         if name == "ForgetDisk":

@@ -12,6 +12,7 @@ from tests.simulation.replay_seed import run_with_hash_seeds
 from tests.simulation.walk.actions import COMMANDS, INCIDENTS
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_REPORTS
 from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
+from tests.simulation.walk.vm_restores import RESTORE_COMMANDS, RESTORE_REPORTS
 from tests.simulation.walk.walk import walk
 
 CI_SEEDS = range(1, 11)
@@ -44,9 +45,8 @@ def test_every_command_is_in_the_walk_or_has_a_reason():
         for feature in REGISTRY.features
     }
     left_out = [command for names in LEFT_OUT.values() for name in names for command in features.get(name, [name])]
-    assert sorted([*COMMANDS, *SENT_BY_NODES, *BACKUP_COMMANDS, *BACKUP_REPORTS, *left_out]) == sorted(
-        REGISTRY.commands
-    )
+    of_backups = [*BACKUP_COMMANDS, *BACKUP_REPORTS, *RESTORE_COMMANDS, *RESTORE_REPORTS]
+    assert sorted([*COMMANDS, *SENT_BY_NODES, *of_backups, *left_out]) == sorted(REGISTRY.commands)
 
 
 def test_seed_gives_the_same_steps_in_other_processes():

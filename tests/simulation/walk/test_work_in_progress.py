@@ -140,6 +140,8 @@ _ALWAYS = {
     ("creation", "its node recovers the cluster"),
     ("creation", "its node is lost and returns"),
     ("rebuild", "objects are removed"),
+    ("restore in place", "objects are removed"),
+    ("restore in place", "its node is lost and returns"),
     ("stop", "the other node recovers the cluster"),
     ("deletion", "its node is lost and returns"),
     ("clone", "its node is lost and returns"),

@@ -32,6 +32,8 @@ class Work(NamedTuple):
             await step(run, each, **its_fields)
         if action == "DeleteDisk":
             fields = {"disk": run.cluster.list("ListDisks")[0].id}
+        if action == "RestoreBackup":
+            fields = fields | {"backup": run.cluster.list("ListVmBackups")[0].id}
         assert await run.do(action, **fields) == ""
         async with asyncio.timeout(200):
             while not run.cluster.engine.rows(self.stage):  # noqa: ASYNC110 - the time is virtual
@@ -51,6 +53,8 @@ _LEFTOVER = "SELECT 1 FROM vm_leftover"
 _SNAPSHOT, _DISK = _web("CreateSnapshot", name="before"), _web("AddDisk", size_gb=1, pool="big")
 _MIGRATE, _MOVE = _web("MigrateVm", target="h2", pool="big"), _web("MigrateVm", pool="big")
 _PREPARE = _web("PrepareVm")
+_BACKUP = ("add_destination", {"name": "nas"}), _web("RunVmBackup")
+_REPLACE = "RestoreBackup", {"replace": True, "pool": "big"}
 _CREATE = {"name": "db", "image": "other", "node": "h1", "pool": "big", "network": "lan", "plan": "vps-1"}
 
 WORK = {
@@ -110,5 +114,8 @@ WORK = {
     "backup": _work(
         ("add_destination", {"name": "nas"}), _web("RunVmBackup"), stage="SELECT 1 FROM backup_run WHERE attempts"
     ),
+    "restore as a new VM": _work(*_BACKUP, ("RestoreBackup", {"name": "db", "node": "h1", "pool": "big"}), needs="big"),
+    "restore in place": _work(*_BACKUP, _REPLACE, needs="big"),
+    "replicated restore": _work(_PREPARE, *_BACKUP, _REPLACE, needs="big"),
     "deletion of an image": _work(("RemoveImage", {"image": "cd"})),
 }

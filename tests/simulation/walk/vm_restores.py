@@ -1,0 +1,42 @@
+"""The actions that restore backups, and the worker that reads the archive for them."""
+
+from __future__ import annotations
+
+from girginosvm.core.errors import HostError
+from tests.simulation.walk.choices import NoChoice
+
+_MAX_VMS = 7
+
+
+async def write_disks(archive, job, progress):
+    """Stand in for the job ``RestoreDisks``. The disks have other data until it ends."""
+    for disk in job.disks:
+        _write(disk, "half")
+    await archive.connect(archive.duration_s if job.disks else 0.5)
+    saved = archive.repositories[job.repository.destination.name, job.repository.path].get(job.snapshot)
+    if saved is None:
+        raise HostError("backup-damaged", "the snapshot is missing")
+    for disk in job.disks:
+        _write(disk, saved.disks[disk.name])
+    return {name: content for name, content in saved.files.items() if name in job.files}
+
+
+def _write(disk, marker):
+    with open(disk.path, "r+b") as file:
+        file.write(marker.encode().ljust(64, b"\0"))
+
+
+def _restore(c):
+    backup = c.item("ListVmBackups", lambda each: each.state == "complete")
+    exists = any(vm.id == backup.vm for vm in c.cluster.vms())
+    fields = {"backup": backup.id, "start": c.chance(0.7)} | c.one({}, {}, {"pool": c.pool()})
+    if exists and c.chance(0.7):
+        return fields | {"replace": True}
+    if len(c.cluster.vms()) >= _MAX_VMS:
+        raise NoChoice
+    return fields | ({"name": c.name("vm")} if exists else {}) | c.one({}, {"node": c.node()})
+
+
+# Drawn together with those of backups.
+RESTORE_COMMANDS = {"RestoreBackup": (50, _restore)}
+RESTORE_REPORTS = {"ReportRestoredDisks", "ReplicateRestoredVm"}

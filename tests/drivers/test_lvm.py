@@ -35,6 +35,11 @@ def test_new_disk_has_its_image_and_no_old_data(seen: Any, pool: str) -> None:
     assert seen["contents"][pool].encode("latin-1") == CONTENT
 
 
+@pytest.mark.parametrize("pool", ["/dev/vg0", "/dev/vg0/tp0"])
+def test_restored_disk_has_no_old_data_where_the_backup_has_zeros(seen: Any, pool: str) -> None:
+    assert seen["restored"][pool] == [f"{9 * MIB} b'restored'"]
+
+
 def test_own_complete_disks_are_listed_with_rounded_size(seen: Any) -> None:
     """Thin disks use no space of the volume group itself."""
     disks = [(disk["path"], disk["size_bytes"], disk["allocated_bytes"]) for disk in seen["observed"]]

@@ -8,6 +8,7 @@ Arguments: an empty block device, and an image in qcow2 format.
 import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -15,7 +16,9 @@ from typing import Any
 
 import msgspec
 
+from girginosvm.core.backup.restores import TargetDisk
 from girginosvm.core.parsing.units import MIB
+from girginosvm.hypervisor.backup.writer import open_for_writing
 from girginosvm.hypervisor.storage import lvm
 from girginosvm.hypervisor.storage.volumes import HostVolumes
 from tests.support.volume_scenarios import VM, spec
@@ -40,6 +43,17 @@ def create_pools(device: str) -> None:
     subprocess.run(["lvm"], input=SET_UP.format(device=device), text=True, check=True, stdout=subprocess.DEVNULL)
 
 
+async def restore_into(volumes: HostVolumes, pool: str) -> list[str]:
+    """Write to the middle of an empty disk, as a restore does that skips zeros. Returns all that is not zeros then."""
+    disk = spec(pool, 5, 12 * MIB)
+    await volumes.ensure(disk)
+    with open_for_writing(TargetDisk(name="disk0.raw", path=disk.path, format="raw", size_bytes=12 * MIB)) as write:
+        write(9 * MIB, b"restored")
+    content = Path(disk.path).read_bytes()
+    await volumes.remove(disk.path)
+    return [f"{found.start()} {found[0][:20]!r}" for found in re.finditer(rb"[^\0]+", content)]
+
+
 async def use_pools(image: str) -> dict[str, Any]:
     """Create a disk in each pool from the image, and delete both."""
     volumes, seen = HostVolumes(Path("/")), {}
@@ -55,6 +69,7 @@ async def use_pools(image: str) -> dict[str, Any]:
     seen["leftovers"] = await volumes.remove_leftovers(POOLS[0])
     for disk in disks:
         await volumes.remove(disk.path)
+    seen["restored"] = {pool: await restore_into(volumes, pool) for pool in POOLS}
     seen["devices"] = sorted(os.listdir("/dev/vg0"))
     return seen
 

@@ -60,7 +60,7 @@ def to_request(
 
 @action(
     "POST /v1/vm-backups/{backup}/restore",
-    permission="vm.restore",
+    permission="vmbackup.restore",
     summary="Restore a backup as a new VM, or in place",
     audit="restore backup {backup}",
     response=RestoreStarted,

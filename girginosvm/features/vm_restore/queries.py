@@ -48,7 +48,7 @@ class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 @action(
     "GET /v1/vm-backups/{backup}/restore",
-    permission="vm.read",
+    permission="vmbackup.read",
     summary="Show what a restore of a backup would do",
     response=RestorePreview,
 )

@@ -7,9 +7,11 @@ from unittest.mock import patch
 import pytest
 
 from girginosvm.core.parsing.units import GIB
+from girginosvm.features.firewall.records import find_firewall
 from girginosvm.features.vm_restore.commands import RestoreBackup
 from girginosvm.features.vm_restore.request import RestoreRequest
 from girginosvm.features.vm_restore.service import start_restore
+from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS
 from tests.simulation.walk.sequences import step
@@ -144,7 +146,8 @@ async def test_missing_network_and_pool_are_refused_and_plan_and_group_give_way(
     assert "plan vps-1 is missing" in said
     assert "security group admins is missing" in said
     await restore(run, saved, pool="default", networks=[" LAN = Default "])
-    vm, firewall = run.find_vm("db"), run.cluster.query("ShowFirewall", vm="db")
+    vm = run.find_vm("db")
+    firewall = find_firewall(run.cluster.engine.reader, vm.id).confirmed_policy
     assert (vm.vcpu, vm.memory_mb, vm.plan, vm.nics[0].network) == (2, 2048, "", "default")
     assert (list(firewall.groups), [rule.ports for rule in firewall.rules if rule.ports]) == ([], ["22"])
 
@@ -301,6 +304,24 @@ async def test_isolated_copy_of_a_deleted_vm_runs_without_interfaces(run):
         await step(run, "RestoreBackup", backup=saved.backup)
     vm = run.find_vm("test")
     assert (vm.id != original, vm.state, list(vm.nics)) == (True, "running", [])
+
+
+@with_destination
+async def test_vm_that_is_missing_after_a_restore_of_the_center_gets_what_is_reserved_for_it(run):
+    before, saved = run.find_vm("web"), await back_up(run)
+    database, hosts = center.back_up(run), center.lose_cluster(run)
+    await center.restore(run, database, *hosts["h2"])
+    await run.do("wait", seconds=20)
+    await restore(run, saved, name="look")
+    assert run.find_vm("look").nics[0].address != before.nics[0].address
+    run.world.archive.is_away = True
+    await step(run, "RestoreBackup", backup=saved.backup)
+    assert [vm.name for vm in run.cluster.query("ShowRestore").missing] == ["web"]
+    run.world.archive.is_away = False
+    await restore(run, saved, start=True)
+    after = run.find_vm("web")
+    assert (after.id, after.node, after.state, interfaces(after)) == (before.id, "h2", "running", interfaces(before))
+    assert run.cluster.query("ShowRestore").missing == []
 
 
 def test_invariants_hold_in_walk_with_restores():

@@ -14,7 +14,7 @@ from girginosvm.features.vm_restore.service import start_restore
 from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS
-from tests.simulation.walk.sequences import step
+from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up, outcome, until, with_destination
 from tests.simulation.walk.walk import walk
 
@@ -306,22 +306,28 @@ async def test_isolated_copy_of_a_deleted_vm_runs_without_interfaces(run):
     assert (vm.id != original, vm.state, list(vm.nics)) == (True, "running", [])
 
 
-@with_destination
-async def test_vm_that_is_missing_after_a_restore_of_the_center_gets_what_is_reserved_for_it(run):
-    before, saved = run.find_vm("web"), await back_up(run)
-    database, hosts = center.back_up(run), center.lose_cluster(run)
-    await center.restore(run, database, *hosts["h2"])
-    await run.do("wait", seconds=20)
-    await restore(run, saved, name="look")
-    assert run.find_vm("look").nics[0].address != before.nics[0].address
-    run.world.archive.is_away = True
-    await step(run, "RestoreBackup", backup=saved.backup)
-    assert [vm.name for vm in run.cluster.query("ShowRestore").missing] == ["web"]
-    run.world.archive.is_away = False
-    await restore(run, saved, start=True)
-    after = run.find_vm("web")
-    assert (after.id, after.node, after.state, interfaces(after)) == (before.id, "h2", "running", interfaces(before))
-    assert run.cluster.query("ShowRestore").missing == []
+def test_vm_that_is_missing_after_a_restore_of_the_center_gets_what_is_reserved_for_it():
+    async def sequence(run):
+        async def attempt(**fields):
+            assert await run.do("RestoreBackup", backup=saved.backup, **fields) == ""
+            await run.do("wait", seconds=20)
+            return outcome(run, "vm.restore"), [vm.name for vm in run.cluster.query("ShowRestore").missing]
+
+        await step(run, "add_destination", name="nas")
+        before, saved = run.find_vm("web"), await back_up(run)
+        database, hosts = center.back_up(run), center.lose_cluster(run)
+        await center.restore(run, database, *hosts["h2"])
+        await run.do("wait", seconds=20)
+        assert await attempt(name="look") == ("done", ["web"])
+        run.world.archive.is_away = True
+        assert await attempt() == ("destination-failed", ["web"])
+        run.world.archive.is_away = False
+        assert await attempt(start=True) == ("done", [])
+        after = run.find_vm("web")
+        assert (after.id, after.state, interfaces(after)) == (before.id, "running", interfaces(before))
+        assert run.cluster.node("h2").host.read(after.disks[0].path) == saved.disks["disk0.raw"]
+
+    run_sequence(sequence, settles=False)  # h1 stays away
 
 
 def test_invariants_hold_in_walk_with_restores():

@@ -80,7 +80,7 @@ def test_copy_has_the_data_and_shows_no_secret(node: BackupNode, backup: Any) ->
     answer = restore(node, backup, name="copy")
     assert (answer["ended"]["state"], power_of(node, answer["vm"])) == ("done", "stopped")
     assert_has(node, answer["vm"], CONTENT, "saved")
-    assert node.call("GET", "/v1/vms/copy/user-data")["user_data"] == USER_DATA
+    assert node.call("GET", "/v1/vms/copy/cloud-init")["user_data"] == USER_DATA
     visible = [node.get_bytes(path)[1] for path in ("/v1/events?limit=1000", "/v1/operations")]
     state = node.root / "var/lib/girginosvm"
     files = [node.root / "log", *(state / "db").iterdir(), *(state / "raft").rglob("*")]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
+from typing import Final
 
 from girginosvm.backup.restic import errors
 from girginosvm.backup.restic.reader import StoredDisk
@@ -13,9 +14,14 @@ from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
 from girginosvm.hypervisor.backup.writer import open_for_writing
 
+# A user waits for the answer, and no work is lost yet. Later, an absent destination gets the usual time to return.
+_FIRST_CONTACT_S: Final = 30
+
 
 def restore_disks(job: RestoreDisks, progress: ReportProgress) -> dict[str, bytes]:
     """See ``RestoreDisks``. The small files are read first, so that damage in them costs no hours."""
+    with open_destination(job.repository.destination, retry_s=_FIRST_CONTACT_S) as destination:
+        destination.repository(job.repository.path).list("keys")
     with open_destination(job.repository.destination) as destination, contextlib.ExitStack() as opened:
         repository = Repository.open(destination.repository(job.repository.path), job.repository.password)
         present = repository.list_files(job.snapshot)

@@ -19,7 +19,7 @@ from tests.support.kill_points import kill_points
 from tests.support.repositories import change_byte, directory_store, files_of, open_repository
 from tests.support.vm_pair import host_of, power_of, wait_for_end
 
-RESTORE_FAILPOINTS = failpoints("volumes.ensure", "domains.power_off", "domains.define", "firmware.write_files")
+VM_RESTORE_FAILPOINTS = failpoints("volumes.ensure", "domains.power_off", "domains.define", "firmware.write_files")
 CONTENT = text(3)
 
 
@@ -90,7 +90,7 @@ def test_copy_has_the_data_and_shows_no_secret(node: BackupNode, backup: Any) ->
     node.finish("DELETE", "/v1/vms/copy", purge=True)
 
 
-@pytest.mark.parametrize("point", kill_points(RESTORE_FAILPOINTS))
+@pytest.mark.parametrize("point", kill_points(VM_RESTORE_FAILPOINTS))
 def test_restore_in_place_survives_a_kill_of_the_agent(node: BackupNode, backup: Any, point: str) -> None:
     write(node, backup["vm"], point, "later")
     killed = len(node.killed)

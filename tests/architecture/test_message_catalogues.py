@@ -113,6 +113,7 @@ MESSAGE_SOURCES = (
     "features/backup_check/reports.py",
     "features/vm_backup/reports.py",
     "features/vm_backup/service.py",
+    "features/vm_restore/handlers.py",
     "features/ha/decision.py",
     "features/ha/queries.py",
     "features/drill/prediction.py",

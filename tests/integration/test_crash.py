@@ -36,6 +36,7 @@ from tests.integration.test_replicas import REPLICA_FAILPOINTS
 from tests.integration.test_two_nodes import COPY_FAILPOINTS
 from tests.integration.test_uefi_variables import FIRMWARE_FAILPOINTS
 from tests.integration.test_vm_backups import BACKUP_FAILPOINTS
+from tests.integration.test_vm_restores import VM_RESTORE_FAILPOINTS
 from tests.integration.test_warm_standbys import WARM_STANDBY_FAILPOINTS
 from tests.support import node_audit, snapshot_failpoints
 from tests.support.crash_cases import (
@@ -95,6 +96,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *PROBE_FAILPOINTS,
         *FREEZE_FAILPOINTS,
         *BACKUP_FAILPOINTS,
+        *VM_RESTORE_FAILPOINTS,
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
         *JOIN_FAILPOINTS,

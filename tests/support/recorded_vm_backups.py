@@ -21,6 +21,7 @@ from girginosvm.features.vm_backup.vm_spec import load_spec
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.recorded_backup_checks import record_backup_checks
+from tests.support.recorded_vm_restores import record_vm_restores
 
 _AWAY = Failure("destination-failed", "the destination is away")
 
@@ -58,6 +59,7 @@ def record_vm_backups(log: LogRecorder) -> None:
     begin()
     log.run(DestroyVm(vm=vm, purge=True, force=True))
     log.report_vm(vm, "gone", observed_generation=2)
+    record_vm_restores(log, backup.id)
     _record_deletion_and_scan(log, destination, backup)
     log.run(RemoveDestination(destination=destination))
 

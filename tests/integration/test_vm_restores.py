@@ -6,6 +6,8 @@ import hashlib
 import os
 import shutil
 import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +18,7 @@ from tests.integration.test_replicas import failpoints
 from tests.integration.test_vm_backups import USER_DATA, BackupNode, text, workers_of
 from tests.support import node_audit
 from tests.support.kill_points import kill_points
+from tests.support.node_processes import REPO
 from tests.support.repositories import change_byte, directory_store, files_of, open_repository
 from tests.support.vm_pair import host_of, power_of, wait_for_end
 
@@ -178,3 +181,23 @@ def test_another_cluster_restores_the_vm_with_the_key_alone(node: BackupNode, ba
 )
 def test_options_that_contradict_each_other_are_refused(node: BackupNode, backup: Any, options: Any) -> None:
     assert node.call("POST", f"/v1/vm-backups/{backup['id']}/restore", options)["code"] == "body-invalid"
+
+
+def test_command_line_previews_all_options_and_asks_only_in_place(node: BackupNode, backup: Any) -> None:
+    def run(*options: str) -> tuple[int, str]:
+        command = (sys.executable, "-m", "girginosvm", "vm", "backup", "restore", backup["id"][:8], *options)
+        result = subprocess.run(
+            (*command, "--root", node.root), input="", capture_output=True, text=True, cwd=REPO, check=False
+        )
+        print(result.stdout + result.stderr)
+        return result.returncode, result.stdout + result.stderr
+
+    assert (
+        "would be refused: there is no network lan" in run("--name", "cli", "--network", "default=lan", "--dry-run")[1]
+    )
+    assert "powered off" in run("--replace", "--dry-run")[1]
+    code, output = run("--replace")
+    assert (code, "--yes" in output) == (10, True)
+    assert run("--name", "cli", "--pool", "default", "--network", "default=default")[0] == 0
+    assert_has(node, node.call("GET", "/v1/vms/cli")["id"], CONTENT, "saved")
+    node.finish("DELETE", "/v1/vms/cli", purge=True)

@@ -60,6 +60,7 @@ def to_request(
 
 @action(
     "POST /v1/vm-backups/{backup}/restore",
+    cli="vm backup restore",
     permission="vmbackup.restore",
     summary="Restore a backup as a new VM, or in place",
     audit="restore backup {backup}",

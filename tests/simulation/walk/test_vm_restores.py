@@ -13,9 +13,9 @@ from girginosvm.features.vm_restore.request import RestoreRequest
 from girginosvm.features.vm_restore.service import start_restore
 from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS
-from tests.simulation.walk.vm_restores import RESTORE_COMMANDS
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up, outcome, until, with_destination
+from tests.simulation.walk.vm_restores import RESTORE_COMMANDS
 from tests.simulation.walk.walk import walk
 
 ACTIONS = BACKUP_COMMANDS | BACKUP_INCIDENTS | RESTORE_COMMANDS

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import subprocess
 from pathlib import Path
@@ -21,7 +22,7 @@ pytestmark = [pytest.mark.host, pytest.mark.parametrize("disk_format", ["qcow2",
 DISKS = {"disk0.raw": MemoryDisk(16 * MIB), "disk2.raw": MemoryDisk(5 * MIB + 512, seed=2)}
 
 
-async def prepare(share: Path, pool: Path, disk_format: str) -> RestoreDisks:
+def prepare(share: Path, pool: Path, disk_format: str) -> RestoreDisks:
     """Make a backup in ``share``, and return the job that restores it into new volumes."""
     summary = open_repository(directory_store(share)).write_snapshot(DISKS, {"vm.json": b"{}"})
     disks = tuple(
@@ -30,7 +31,7 @@ async def prepare(share: Path, pool: Path, disk_format: str) -> RestoreDisks:
     )
     for disk in disks:
         spec = VolumeSpec(path=disk.path, format=disk_format, size_bytes=disk.size_bytes, pool=str(pool))
-        await DirectoryVolumes().ensure(spec)
+        asyncio.run(DirectoryVolumes().ensure(spec))
     destination = DestinationSpec(id="", name="nas", kind="local", path=str(share))
     repository = RepositorySpec(destination, "repository", PASSWORD)
     return RestoreDisks(repository=repository, snapshot=summary.snapshot_id, disks=disks, files=("vm.json", "absent"))
@@ -42,8 +43,8 @@ def checksum(disk: TargetDisk) -> str:
     return hashlib.sha256(raw.read_bytes()).hexdigest()
 
 
-async def test_volumes_get_the_disks_and_no_space_for_zeros(tmp_path: Path, disk_format: str) -> None:
-    job, reports = await prepare(tmp_path, tmp_path, disk_format), []
+def test_volumes_get_the_disks_and_no_space_for_zeros(tmp_path: Path, disk_format: str) -> None:
+    job, reports = prepare(tmp_path, tmp_path, disk_format), []
     assert restore_disks(job, lambda *report: reports.append(report)) == {"vm.json": b"{}"}
     for disk in job.disks:
         by_restic = restic(directory_store(tmp_path), "dump", job.snapshot, f"/{disk.name}")
@@ -53,11 +54,11 @@ async def test_volumes_get_the_disks_and_no_space_for_zeros(tmp_path: Path, disk
     assert reports[-1] == (16 * MIB + 512,) * 2
 
 
-async def test_pool_that_runs_full_is_named(tmp_path: Path, disk_format: str) -> None:
+def test_pool_that_runs_full_is_named(tmp_path: Path, disk_format: str) -> None:
     (pool := tmp_path / "pool").mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", pool], check=True)
     try:
-        job = await prepare(tmp_path, pool, disk_format)
+        job = prepare(tmp_path, pool, disk_format)
         with pytest.raises(HostError, match=str(pool)) as caught:
             restore_disks(job, lambda *_: None)
     finally:
@@ -65,8 +66,8 @@ async def test_pool_that_runs_full_is_named(tmp_path: Path, disk_format: str) ->
     assert caught.value.code == "disk-full"
 
 
-async def test_volume_that_is_missing_is_not_created(tmp_path: Path, disk_format: str) -> None:
-    job = await prepare(tmp_path, tmp_path, disk_format)
+def test_volume_that_is_missing_is_not_created(tmp_path: Path, disk_format: str) -> None:
+    job = prepare(tmp_path, tmp_path, disk_format)
     Path(job.disks[0].path).unlink()
     with pytest.raises(HostError, match="No such file"):
         restore_disks(job, lambda *_: None)

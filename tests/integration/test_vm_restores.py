@@ -189,7 +189,6 @@ def test_command_line_previews_all_options_and_asks_only_in_place(node: BackupNo
         result = subprocess.run(
             (*command, "--root", node.root), input="", capture_output=True, text=True, cwd=REPO, check=False
         )
-        print(result.stdout + result.stderr)
         return result.returncode, result.stdout + result.stderr
 
     assert (

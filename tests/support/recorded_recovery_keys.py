@@ -16,6 +16,8 @@ def record_recovery_keys(log: LogRecorder) -> None:
     log.run(StoreDestination(id=destination, name="offsite", settings=settings, secrets={"password": "two"}))
     log.run(RemoveDestination(destination=destination))
     log.run(keys.StoreRecoveryKey(id="0123456789abcdef", text="sealed", origin="joined"))
+    for n, origin in enumerate(("first", "rotated", "added")):
+        log.run(keys.StoreRecoveryKey(id=f"{n:016}", text="sealed", origin=origin, confirmed=origin == "added"))
     log.run(keys.RecordKeyDisplay(id="0123456789abcdef"))
     log.run(keys.RecordKeyConfirmation(id="0123456789abcdef"))
     log.run(keys.RemoveRecoveryKey(id="0123456789abcdef"))

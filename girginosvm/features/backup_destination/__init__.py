@@ -38,7 +38,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     handlers=_handlers,
-    admin_permissions=("destination.change", "destination.delete", "destination.test", "recovery_key"),
+    admin_permissions=("destination.change", "destination.delete", "destination.test", "recoverykey"),
     event_messages={
         "destination.added": "destination {name} was added at {location}",
         "destination.changed": "destination {name} at {location} was changed",

@@ -24,7 +24,7 @@ def _record_event(tx: Tx, kind: str, key: str) -> dict[str, str]:
 
 @action(
     "POST /v1/backup-keys/store",
-    permission="recovery_key.report",
+    permission="recoverykey.report",
     summary="Store a recovery key",
     audit="store recovery key {id}",
     response=dict[str, str],
@@ -63,7 +63,7 @@ class StoreRecoveryKey(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/backup-keys/{id}/display",
-    permission="recovery_key.report",
+    permission="recoverykey.report",
     summary="Record that a recovery key is shown",
     audit="show recovery key {id}",
     response=dict[str, str],
@@ -80,7 +80,7 @@ class RecordKeyDisplay(Command, frozen=True, kw_only=True):
 
 @action(
     "POST /v1/backup-keys/{id}/confirmation",
-    permission="recovery_key.report",
+    permission="recoverykey.report",
     summary="Record that an administrator has a copy of a recovery key",
     audit="confirm recovery key {id}",
     response=dict[str, str],
@@ -108,7 +108,7 @@ class RecordKeyConfirmation(Command, frozen=True, kw_only=True):
 @action(
     "DELETE /v1/backup-keys/{id}",
     cli="backup key rm",
-    permission="recovery_key.change",
+    permission="recoverykey.change",
     summary="Remove an older recovery key from the cluster",
     audit="remove recovery key {id}",
     response=dict[str, str],

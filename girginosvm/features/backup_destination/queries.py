@@ -80,7 +80,7 @@ class ShowDestination(Query, frozen=True, kw_only=True):
 @action(
     "GET /v1/backup-keys",
     cli="backup key list",
-    permission="recovery_key.read",
+    permission="recoverykey.read",
     summary="List the recovery keys, without their texts",
     response=RecoveryKeys,
 )
@@ -93,7 +93,7 @@ class ListRecoveryKeys(Query, frozen=True, kw_only=True):
 
 @action(
     "GET /v1/backup-keys/{id}",
-    permission="recovery_key.read",
+    permission="recoverykey.read",
     summary="Describe a recovery key, without its text",
     response=ListedRecoveryKey,
 )

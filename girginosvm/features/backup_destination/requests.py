@@ -127,7 +127,7 @@ class CheckAccess(AgentRequest, frozen=True, kw_only=True):
 @action(
     "POST /v1/backup-keys/show",
     cli="backup key show",
-    permission="recovery_key.show",
+    permission="recoverykey.show",
     summary="Show the recovery key, which decrypts all backups",
     response=ShownRecoveryKey,
 )
@@ -141,7 +141,7 @@ class ShowRecoveryKey(AgentRequest, frozen=True, kw_only=True):
 @action(
     "POST /v1/backup-keys/confirm",
     cli="backup key confirm",
-    permission="recovery_key.change",
+    permission="recoverykey.change",
     summary="Prove that you have a copy of the recovery key",
     response=dict[str, str],
     examples=("girginosvm backup key confirm", "girginosvm backup key confirm --key-file recovery-key.txt"),
@@ -157,7 +157,7 @@ class ConfirmRecoveryKey(AgentRequest, frozen=True, kw_only=True):
 @action(
     "POST /v1/backup-keys",
     cli="backup key add",
-    permission="recovery_key.change",
+    permission="recoverykey.change",
     summary="Add the recovery key of another cluster, to read its backups",
     response=dict[str, str],
     status=201,
@@ -174,7 +174,7 @@ class AddRecoveryKey(AgentRequest, frozen=True, kw_only=True):
 @action(
     "POST /v1/backup-keys/rotate",
     cli="backup key rotate",
-    permission="recovery_key.change",
+    permission="recoverykey.change",
     summary="Use a new recovery key for new backups",
     response=dict[str, str],
     status=201,

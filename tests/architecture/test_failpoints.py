@@ -164,6 +164,8 @@ REASONS = {
     "client.request": "sends a request to another node, whose writes have failpoints",
     "http_client.request": "sends a request to another node, whose writes have failpoints",
     "import_node": PROPOSES,
+    "import_keys": PROPOSES,
+    "import_destinations": PROPOSES,
     "propose": PROPOSES,
     "Path(path).unlink": "deletes a socket of an earlier migration; the next one does it again",
     "path.unlink": "deletes a list of finished work; if it is kept, the work is repeated without effect",

@@ -1,6 +1,40 @@
 CREATE TABLE announcement (
   vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_attempt (
+  policy TEXT NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, at_ms INTEGER NOT NULL, count INTEGER NOT NULL,
+  operation TEXT NOT NULL, PRIMARY KEY (policy, vm)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX backup_attempt_node ON backup_attempt (node);
+CREATE INDEX backup_attempt_vm ON backup_attempt (vm);
+CREATE TABLE backup_check (
+  operation TEXT PRIMARY KEY, created_index INTEGER NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL,
+  place TEXT NOT NULL, node TEXT NOT NULL, backup TEXT NOT NULL, is_weekly INTEGER NOT NULL, part INTEGER NOT NULL,
+  stage TEXT NOT NULL DEFAULT 'waiting', attempts INTEGER NOT NULL DEFAULT 0, UNIQUE (destination, repository, place)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_key (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, sealed_text TEXT NOT NULL, is_current INTEGER NOT NULL,
+  origin TEXT NOT NULL, created_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE UNIQUE INDEX backup_key_current ON backup_key (is_current) WHERE is_current;
+CREATE TABLE backup_policy (
+  name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, destination TEXT NOT NULL, settings TEXT NOT NULL,
+  next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
+  expected_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT ''
+) STRICT;
+CREATE TABLE backup_run (
+  vm TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, node TEXT NOT NULL, destination TEXT NOT NULL,
+  policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, deadline_ms INTEGER NOT NULL, operation TEXT NOT NULL,
+  attempts INTEGER NOT NULL DEFAULT 0, started_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX backup_run_node ON backup_run (node);
+CREATE TABLE backup_scan (
+  destination TEXT PRIMARY KEY, created_index INTEGER NOT NULL, node TEXT NOT NULL, operation TEXT NOT NULL,
+  added INTEGER NOT NULL DEFAULT 0, removed INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_use (
+  backup TEXT NOT NULL, operation TEXT NOT NULL, PRIMARY KEY (backup, operation)
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER batch_ended AFTER UPDATE OF state ON batch_result
 WHEN NOT EXISTS (SELECT 1 FROM batch_result WHERE batch = new.batch AND state = 'running') BEGIN
   UPDATE operation SET (state, step, problem_code, problem) = (
@@ -29,6 +63,14 @@ CREATE TABLE center_acme (
   sealed_key TEXT NOT NULL, order_number INTEGER NOT NULL, order_node TEXT NOT NULL, failures INTEGER NOT NULL,
   retry_at_ms INTEGER NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE center_backup (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL, cluster TEXT NOT NULL,
+  destination TEXT NOT NULL, node TEXT NOT NULL, policy TEXT NOT NULL, keep INTEGER NOT NULL, daily INTEGER NOT NULL,
+  state TEXT NOT NULL CHECK (state IN ('running', 'ready', 'deleting')), operation TEXT NOT NULL,
+  taken_at_ms INTEGER NOT NULL, size_bytes INTEGER NOT NULL, release TEXT NOT NULL, key TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX center_backup_name ON center_backup (name);
+CREATE INDEX center_backup_node ON center_backup (node, state);
 CREATE TABLE center_certificate (
   one INTEGER PRIMARY KEY CHECK (one = 1), created_index INTEGER NOT NULL, source TEXT NOT NULL, chain TEXT NOT NULL,
   sealed_key TEXT NOT NULL, names TEXT NOT NULL, issuer TEXT NOT NULL, fingerprint TEXT NOT NULL,
@@ -47,7 +89,16 @@ CREATE TABLE center_found (
 CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;
+CREATE TABLE cluster_restore (
+  one INTEGER PRIMARY KEY CHECK (one = 1), id TEXT NOT NULL, created_index INTEGER NOT NULL, backup TEXT NOT NULL,
+  backup_at_ms INTEGER NOT NULL, restored_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL,
+  first_minor INTEGER NOT NULL
+) STRICT;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE destination (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  settings TEXT NOT NULL, secrets TEXT NOT NULL, created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER disk_change_booked AFTER INSERT ON disk_change BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -86,6 +137,17 @@ CREATE TABLE event_anchor (
   one INTEGER PRIMARY KEY CHECK (one = 1), log_index INTEGER NOT NULL, n INTEGER NOT NULL, chain BLOB NOT NULL,
   events INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE expected_vm (
+  vm TEXT PRIMARY KEY, name TEXT NOT NULL, project TEXT NOT NULL, node_name TEXT NOT NULL, generation INTEGER NOT NULL,
+  vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, was_deleted INTEGER NOT NULL DEFAULT 0,
+  tags TEXT NOT NULL DEFAULT '[]', notes TEXT NOT NULL DEFAULT '', external_id TEXT NOT NULL DEFAULT '',
+  firewall TEXT NOT NULL DEFAULT '',
+  state TEXT NOT NULL DEFAULT 'missing' CHECK (state IN ('missing', 'returned', 'restored')),
+  is_new INTEGER NOT NULL DEFAULT 0, brought_generation INTEGER NOT NULL DEFAULT 0, brought_to TEXT NOT NULL DEFAULT '',
+  rival TEXT NOT NULL DEFAULT '', is_held INTEGER NOT NULL DEFAULT 0, resumes INTEGER NOT NULL DEFAULT 0,
+  is_used INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX expected_vm_name ON expected_vm (name, project);
 CREATE TABLE failback_vm (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE firewall (
   vm TEXT PRIMARY KEY, revision INTEGER NOT NULL, policy TEXT NOT NULL, previous TEXT NOT NULL,
@@ -261,6 +323,22 @@ CREATE TABLE node_release (
 CREATE TABLE node_reserve (
   node TEXT PRIMARY KEY, node_bytes INTEGER NOT NULL, domain_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER backup_check_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'vm.backup-verify' AND new.state <> 'running' BEGIN
+  DELETE FROM backup_check WHERE operation = new.id;
+END;
+CREATE TRIGGER backup_deletion_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'vm.backup-delete' AND new.state <> 'running' BEGIN
+  UPDATE vm_backup SET deleter = '' WHERE id = new.subject_id;
+END;
+CREATE TRIGGER backup_run_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'vm.backup' AND new.state <> 'running' BEGIN
+  DELETE FROM backup_run WHERE node = new.node AND operation = new.id;
+END;
+CREATE TRIGGER backup_scan_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'backup.scan' AND new.state <> 'running' BEGIN
+  DELETE FROM backup_scan WHERE operation = new.id;
+END;
 CREATE TRIGGER batch_deleted AFTER DELETE ON operation WHEN old.noun = 'batch' BEGIN
   DELETE FROM batch_result WHERE batch = old.id;
 END;
@@ -458,6 +536,11 @@ CREATE TABLE report (
   node TEXT NOT NULL, subject TEXT NOT NULL, sequence INTEGER NOT NULL, PRIMARY KEY (subject, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX report_node ON report (node);
+CREATE TABLE repository_schedule (
+  destination TEXT NOT NULL, repository TEXT NOT NULL, place TEXT NOT NULL, due_at_ms INTEGER NOT NULL,
+  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL,
+  PRIMARY KEY (destination, repository, place)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE reprotection_hold (vm TEXT PRIMARY KEY, code TEXT NOT NULL, reason TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE request (
   request_id TEXT PRIMARY KEY, actor TEXT NOT NULL, key TEXT, digest BLOB NOT NULL, outcome BLOB NOT NULL,
@@ -472,6 +555,21 @@ CREATE TABLE reservation (
 CREATE TABLE reserve_policy (
   id INTEGER PRIMARY KEY CHECK (id = 1), scope TEXT NOT NULL, inherited INTEGER NOT NULL
 ) STRICT;
+CREATE TRIGGER restore_disk_booked AFTER INSERT ON restore_disk BEGIN
+  INSERT INTO pool_load VALUES (new.pool, new.node, new.size_bytes)
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+END;
+CREATE TRIGGER restore_disk_released AFTER DELETE ON restore_disk BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TABLE restore_disk (
+  vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, path TEXT NOT NULL,
+  format TEXT NOT NULL, size_bytes INTEGER NOT NULL, PRIMARY KEY (vm, n)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE restore_note (
+  kind TEXT NOT NULL, name TEXT NOT NULL, node_name TEXT NOT NULL, PRIMARY KEY (kind, name, node_name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE restore_replication (vm TEXT PRIMARY KEY, standby TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
@@ -528,6 +626,10 @@ CREATE INDEX user_order ON user (created_index, id);
 CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
+END;
+CREATE TRIGGER expected_vm_switched AFTER UPDATE OF power ON vm BEGIN
+  UPDATE expected_vm SET resumes = 0, is_held = is_held AND new.power = 'off',
+    is_used = is_used OR new.power = 'on' OR (state = 'restored' AND old.power = 'on') WHERE vm = new.id;
 END;
 CREATE TRIGGER firewall_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM firewall WHERE vm = old.id;
@@ -618,6 +720,24 @@ CREATE INDEX vm_group ON vm (project, anti_affinity, name, id) WHERE anti_affini
 CREATE UNIQUE INDEX vm_name ON vm (project, name);
 CREATE INDEX vm_node ON vm (node, name, id);
 CREATE INDEX vm_order ON vm (created_index, id);
+CREATE TRIGGER repository_emptied AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM repository_schedule WHERE destination = old.destination AND repository = old.repository
+  AND NOT EXISTS (SELECT 1 FROM vm_backup b
+    WHERE b.destination = old.destination AND b.repository = old.repository AND place IN ('', b.node));
+END;
+CREATE TABLE vm_backup (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, vm_name TEXT NOT NULL, project TEXT NOT NULL,
+  cluster TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL, snapshot TEXT NOT NULL,
+  node TEXT NOT NULL, policy TEXT NOT NULL, taken_at_ms INTEGER NOT NULL, consistency TEXT NOT NULL,
+  size_bytes INTEGER NOT NULL, read_bytes INTEGER NOT NULL DEFAULT 0, sent_bytes INTEGER NOT NULL DEFAULT 0,
+  frozen_ms INTEGER NOT NULL DEFAULT 0, duration_ms INTEGER NOT NULL DEFAULT 0, protected INTEGER NOT NULL DEFAULT 0,
+  verified_at_ms INTEGER NOT NULL DEFAULT 0, damage TEXT NOT NULL DEFAULT '', deleter TEXT NOT NULL DEFAULT '',
+  spec TEXT NOT NULL
+) STRICT;
+CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
+CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
+CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
+CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TRIGGER vm_disk_booked AFTER INSERT ON vm_disk BEGIN
   INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM vm WHERE id = new.vm
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -782,3 +902,7 @@ CREATE TABLE vm_task (
 CREATE TABLE vm_uefi (
   vm TEXT PRIMARY KEY, generation INTEGER NOT NULL, digest TEXT NOT NULL, problem TEXT NOT NULL, variables TEXT NOT NULL
 ) STRICT;
+CREATE TABLE waiting_copy (
+  vm TEXT NOT NULL, node TEXT NOT NULL, port INTEGER NOT NULL, copy TEXT NOT NULL, PRIMARY KEY (vm, node)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX waiting_copy_node ON waiting_copy (node, vm);

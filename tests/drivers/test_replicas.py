@@ -207,8 +207,10 @@ async def test_new_primary_whose_disk_fails_before_its_first_write_refuses_the_o
         await other.wait_for(vm, is_off, "the refusal")
         assert not (await other.observe(vm)).is_usable
         await other.replicas.ensure(second)
-        for host in (one, other):
-            await host.replicas.reconnect(vm)
+        await one.wait_for(vm, is_off, "the split brain")  # the old copy has begun a generation for that primary
+        await other.wait_for(vm, is_off, "the split brain")
+        await one.replicas.reconnect(vm, discard_own_data=True)
+        await other.replicas.reconnect(vm)
         await other.wait_for(vm, are_equal, "equal copies")
         assert await other.read(second) == "acknowledged"
 

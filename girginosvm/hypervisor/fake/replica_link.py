@@ -167,7 +167,7 @@ class FakeResource(msgspec.Struct):
         if first in self.unaware or second in self.unaware:
             self._settle_loss(pair, reachable=reachable)
         elif pair not in self.connected and reachable:
-            for copy, peer in ((one, other), (other, one)):
+            for copy, peer, peer_node in ((one, other, second), (other, one, first)):
                 if (
                     copy.primary
                     and copy.disk == MISSING
@@ -175,6 +175,7 @@ class FakeResource(msgspec.Struct):
                     and peer.is_older_than(copy.exposed)
                 ):
                     copy.connects = False  # its guest would read old data
+                    self.begin_generation(peer_node)  # which has seen a primary without a disk before the refusal
                     return
             target = _find_target(one, other)
             if (

@@ -141,8 +141,7 @@ class RecoveryService:
                 phrase("this node was removed from its cluster, so it cannot recover it"),
                 hint=REJOIN_HINT,
             )
-        status = await self._client.status()
-        view = recovery.recovery_view(status)
+        view = recovery.recovery_view(await self._client.status())
         rows, vms, centers = await self._query_database(
             lambda reader: (
                 service.members(reader),
@@ -159,8 +158,10 @@ class RecoveryService:
                 for member in sorted(others)
             }
         reachable = {member: task.result() for member, task in tasks.items() if task.result().is_reachable}
+        # A leader without a quorum still appends entries for a moment. Those would seem to be news of the others.
+        status = await self._client.status()
         return RecoveryFacts(
-            view,
+            recovery.recovery_view(status),
             status,
             names,
             vms,

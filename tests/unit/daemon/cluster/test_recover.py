@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
+import msgspec
 import pytest
 
 from girginosvm.core.errors import SafetyCheckFailed
@@ -69,3 +72,27 @@ def test_short_proof_or_other_sentence_is_refused(command: RecoverCluster) -> No
     with pytest.raises(SafetyCheckFailed) as refused:
         recover._check_proof(command, REPORT)
     assert refused.value.code == "proof-missing"
+
+
+async def test_entry_that_this_node_sends_while_it_asks_the_others_is_not_newer_than_its_log() -> None:
+    statuses = [msgspec.structs.replace(ISOLATED, latest_members=ISOLATED.members)]
+
+    async def status():
+        return statuses[-1]
+
+    async def query_database(_):
+        return (), {}, ()
+
+    async def probe_peer(*_):
+        statuses.append(msgspec.structs.replace(statuses[0], last_index=ISOLATED.last_index + 1))
+        return recover._PeerState(is_reachable=True, last_entry=recovery_view(statuses[-1]).last_entry)
+
+    service = recover.RecoveryService(
+        client=SimpleNamespace(status=status),
+        query_database=query_database,
+        membership=SimpleNamespace(removed=False),
+        **dict.fromkeys(("peers", "clock", "log", "log_clock")),
+    )
+    service._probe_peer = probe_peer
+    facts = await service._collect_facts(None)
+    assert set(facts.last_entries.values()) == {facts.view.last_entry}

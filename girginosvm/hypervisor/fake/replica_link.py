@@ -49,6 +49,7 @@ class FakeCopy(msgspec.Struct):
     is_marked: bool = False  # its metadata says that it is outdated
     exposed: str = ""  # the generation that this host has last seen a primary begin or write to, in whichever copy
     is_refused: bool = False  # the last attempt to attach it has failed
+    was_turned_away: bool = False  # since its last connection, by a primary without a disk that has seen newer data
 
     def is_older_than(self, generation: str) -> bool:
         """Return whether this copy lacks a generation of the data."""
@@ -176,6 +177,7 @@ class FakeResource(msgspec.Struct):
                 ):
                     copy.connects = False  # its guest would read old data
                     self.begin_generation(peer_node)  # which has seen a primary without a disk before the refusal
+                    peer.was_turned_away = True
                     return
             target = _find_target(one, other)
             if (
@@ -188,6 +190,7 @@ class FakeResource(msgspec.Struct):
             self.connected.append(pair)
             self._sync(one, other)
             one.discards = other.discards = one.suspended = other.suspended = False
+            one.was_turned_away = other.was_turned_away = False
         elif pair in self.connected:
             self._sync(one, other)
 

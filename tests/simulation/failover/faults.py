@@ -82,16 +82,25 @@ def add_routed_network(cluster):
     return cluster.run(command)["network"]
 
 
+def _turned_away_copy(cluster, vm):
+    """Return the node whose copy a primary without a disk has refused."""
+    return next((node for node, copy in cluster.links[vm].read().copies.items() if copy.was_turned_away), None)
+
+
 async def check_recovery(cluster, vm, *, replicated=True):
     """After the repair the VM runs where the log has it, writes, and is protected again, with two equal copies.
 
-    It needs no user, except for a copy that is reported with an error of its disk.
+    It needs no user, except for a copy that is reported with an error of its disk, and for the split brain that
+    such an error can cause (see the limits in docs/failover.md).
     """
 
     def has_recovered():
         # A request from before the repair may have met the broken disk.
         if cluster.value(_NEEDS_USER, cluster.now_s - repaired_s > 60):
             cluster.run(RecoverReplicas(vm=vm))
+        elif cluster.now_s - repaired_s > 60 and (old := _turned_away_copy(cluster, vm)) not in discarded:
+            cluster.run(RecoverReplicas(vm=vm, discard=old, force=not cluster.answering(vm)))
+            discarded.add(old)
         running = [node.id for node in cluster.nodes if node.domain(vm)]
         return (
             running == [cluster.value("SELECT node FROM vm WHERE id = ?", vm)]
@@ -105,5 +114,5 @@ async def check_recovery(cluster, vm, *, replicated=True):
 
     repair(cluster)
     await cluster.run_for(1)
-    before, repaired_s = cluster.acknowledged[vm], cluster.now_s
+    before, repaired_s, discarded = cluster.acknowledged[vm], cluster.now_s, {None}
     await cluster.wait_until(has_recovered, 300)

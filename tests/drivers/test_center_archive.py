@@ -33,6 +33,7 @@ def test_standard_programs_open_the_archive(tmp_path: Path) -> None:
     assert (tmp_path / "cluster.key").read_bytes() == SAMPLE_FILES.cluster_keys
 
 
+@pytest.mark.soak
 def test_new_host_restores_from_s3_and_can_use_the_stored_credentials(start_node: StartNode) -> None:
     def run(node: Node, path: str, body: dict[str, object]) -> None:
         answer = node.call("POST", path, body)

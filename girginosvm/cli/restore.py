@@ -36,8 +36,7 @@ def _preview(invocation: Invocation, client: Client) -> dict[str, Any]:
 def _ask(invocation: Invocation, client: Client, console: Console) -> None:
     preview = _preview(invocation, client)
     if refused := preview.pop("refused"):
-        detail, _, code = refused.removesuffix(")").rpartition(" (")
-        raise CliError("Unsafe", code, detail)
+        raise CliError("Unsafe", "cluster-running", refused)
     if not confirmation.can_ask(console):
         hint = "use --yes to confirm, or --dry-run to see the effect"
         raise CliError(

@@ -75,7 +75,7 @@ class RestoreService:
             report = await self._report(archive, cluster)
             refusal = await self._find_refusal(cluster, replace_cluster=request.replace_cluster)
             if not request.confirm:
-                refused = f"{refusal.detail}; {refusal.hint} ({refusal.code})" if refusal else ""
+                refused = f"{refusal.detail}; {refusal.hint}" if refusal else ""
                 return Result(value=msgspec.structs.replace(report, refused=refused), status=200)
             if refusal:
                 raise refusal

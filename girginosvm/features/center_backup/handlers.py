@@ -29,7 +29,9 @@ async def list_backups(context: NodeContext, request: requests.ListCenterBackups
 
 async def show_backup(context: NodeContext, request: requests.ShowCenterBackup, actor: Actor) -> CenterBackups:
     """See ``ShowCenterBackup``."""
-    return CenterBackups([item for item in await _known(context) if item.name == request.name])
+    if items := [item for item in await _known(context) if item.name == request.name]:
+        return CenterBackups(items)
+    raise backup_missing(request.name)
 
 
 async def download_backup(

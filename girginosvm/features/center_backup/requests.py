@@ -37,7 +37,7 @@ class ListCenterBackups(AgentRequest, frozen=True, kw_only=True):
     response=responses.CenterBackups,
 )
 class ShowCenterBackup(AgentRequest, frozen=True, kw_only=True):
-    """The daily archives of several nodes have the same name. The list is empty if the cluster knows none."""
+    """The daily archives of several nodes have the same name."""
 
     name: BackupName
 

@@ -215,7 +215,7 @@ def test_full_destination_keeps_no_part_of_the_file(server: Server) -> None:
 @on("sftp", slow=("ftp", "webdav"))
 def test_upload_that_is_cut_off_never_gets_its_name(server: Server, top: str) -> None:
     partial = server.files / PARTIAL_DIRECTORY
-    with open_destination(server.spec(), bandwidth_bytes_s=100_000, retry_s=0) as slow, ThreadPoolExecutor() as threads:
+    with ThreadPoolExecutor() as threads, open_destination(server.spec(), bandwidth_bytes_s=100_000, retry_s=0) as slow:
         upload, began = threads.submit(slow.write, f"{top}/file", DATA * 4), time.monotonic()
         while not any(file.stat().st_size for file in (*partial.glob("*"), *server.files.glob(f"{top}/*"))):
             assert not upload.done(), upload.result()

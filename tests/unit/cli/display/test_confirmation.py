@@ -170,6 +170,8 @@ def test_every_destructive_command_has_preview(
         "/v1/centers",
         "/v1/center/certificate",
         "/v1/retention",
+        "/v1/backup-destinations/x",
+        "/v1/backup-keys/x",
         "/v1/pools/x/nodes/x/acceptance",
     ):
         agent.on("GET", path, (200, {"items": [preview]} if "disks" in path or "centers" in path else preview))

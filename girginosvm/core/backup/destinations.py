@@ -100,7 +100,8 @@ class FileMissing(HostError):
     """The destination answers, and does not have a file."""
 
     def __init__(self, path: str) -> None:
-        super().__init__("backup-file-missing", phrase("the destination does not have the file {path}", path=path))
+        detail = phrase("the destination does not have the file {path}", path=path)
+        super().__init__(code="backup-file-missing", detail=detail)
 
 
 class Store(Protocol):

@@ -113,6 +113,7 @@ class RecordKeyConfirmation(Command, frozen=True, kw_only=True):
     audit="remove recovery key {id}",
     response=dict[str, str],
     destructive=True,
+    preview_path="/v1/backup-keys/{id}",
     levels=(3,),
 )
 class RemoveRecoveryKey(Command, frozen=True, kw_only=True):

@@ -5,12 +5,16 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import shutil
 
 import pytest
 
 from girginosvm.backup.restic import program, verification
 from girginosvm.backup.stores import open_destination
+from girginosvm.core.backup.check_jobs import WHOLE, Examination, ExamineRepository, PruneRepository
+from girginosvm.core.backup.destinations import DestinationSpec, RepositorySpec
 from girginosvm.core.errors import HostError
+from girginosvm.daemon.worker.jobs import backup_checks
 from tests.support.backup_servers import run_server
 from tests.support.repositories import (
     DISK,
@@ -180,3 +184,20 @@ def test_a_missing_program_is_refused_with_its_package(backups, monkeypatch):
     with pytest.raises(HostError) as refusal:
         program.check(backups.store, PASSWORD)
     assert (refusal.value.code, refusal.value.hint) == ("program-missing", "dnf install restic")
+
+
+def test_the_jobs_replace_a_key_file_prune_and_report_a_lost_repository(backups, tmp_path):
+    spec = RepositorySpec(DestinationSpec(id="", name="nas", kind="local", path=str(tmp_path)), "repository", PASSWORD)
+    job, progress = ExamineRepository(repository=spec, snapshots=(backups.first, backups.second), part=WHOLE), []
+    change_byte(files_of(backups.path, "keys")[0], 5)
+    backups.repository.forget([backups.first])
+
+    assert backup_checks.examine_repository(job, lambda *at: progress.append(at)) == Examination((backups.first,))
+    assert progress[-1] == (sum(backups.store.list("data").values()),) * 2
+    backup_checks.prune_repository(PruneRepository(repository=spec), print)
+    assert not backups.first_pack.exists()
+    assert backups.is_restorable(backups.second)
+
+    shutil.rmtree(backups.path)
+    assert backup_checks.examine_repository(job, print) == Examination(job.snapshots)
+    assert not backups.path.exists()

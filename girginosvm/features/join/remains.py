@@ -18,7 +18,7 @@ from girginosvm.state.reader import Reader
 
 
 def remaining_disks(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
-    """Return what migrations have left on a node or were bringing there, and its copies of replicated disks."""
+    """Return what migrations and restores have left on a node or were bringing there, and its replicated disks."""
     pools = reader.mapping("SELECT id, name FROM pool ORDER BY id")
     return tuple(
         ImportDisk(
@@ -35,6 +35,7 @@ def remaining_disks(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
             *_arriving(reader, node),
             *_copies(reader, node),
             *_spare_disks(reader, node),
+            *_restored_disks(reader, node),
         )
     )
 
@@ -72,3 +73,9 @@ def _spare_disks(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]
     sql = "SELECT * FROM disk_change WHERE node = ? AND step NOT IN ('extend', 'extended') ORDER BY vm, minor"
     for row in reader.all(sql, (node,)):
         yield row["name"], LeftoverDisk(row["backing"], row["pool"], row["size_bytes"], "")
+
+
+def _restored_disks(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
+    sql = "SELECT vm.name, d.* FROM restore_disk d JOIN vm ON vm.id = d.vm WHERE d.node = ? ORDER BY d.vm, d.n"
+    for row in reader.all(sql, (node,)):
+        yield row["name"], LeftoverDisk(row["path"], row["pool"], row["size_bytes"], "")

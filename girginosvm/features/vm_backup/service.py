@@ -107,7 +107,10 @@ def needed_node(db: Database, backup: StoredBackup) -> str:
 
 def choose_node(db: Database, backup: StoredBackup) -> str:
     """Return a node that can read a backup: if possible a reachable one, and the one that has written it."""
-    sql = "SELECT id FROM node ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
+    sql = (
+        "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
+        "ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
+    )
     return needed_node(db, backup) or db.value(sql, (backup.node,)) or ""
 
 

@@ -15,6 +15,7 @@ from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up, outcome, until, with_destination
+from tests.simulation.walk.test_work_in_progress import lose
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS
 from tests.simulation.walk.walk import walk
 
@@ -272,6 +273,15 @@ async def test_failover_ends_a_restore_and_its_disks_are_deleted(run):
     await begin_long_restore(run, await back_up(run), replace=True)
     await step(run, "cause_failover", vm="web")
     assert (outcome(run, "vm.restore"), run.find_vm("web").node, retained(run)) == ("overtaken", "h2", [])
+
+
+@with_destination
+async def test_host_that_was_lost_during_a_restore_brings_its_unfinished_disk_as_a_retained_one(run):
+    await protect(run)
+    await begin_long_restore(run, await back_up(run), replace=True)
+    await lose("h1", returns=True)(run, None)
+    await run.settle()
+    assert sum(path.endswith(".qcow2") for path in retained(run)) == 1
 
 
 @with_destination

@@ -218,6 +218,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "replication-address",
             "disk-change",
             "waiting-copies",
+            "vm_restore",
             "backup_check",
             "backup_policy",
         ],

@@ -139,7 +139,7 @@ def _fetch_preview(invocation: Invocation, client: Client) -> Any:
     """Return what the command would affect, or None if the server cannot show it."""
     command = invocation.command
     if command["name"] == "vm backup restore":  # its preview takes all its options
-        networks = ",".join(invocation.values.get("networks") or ())
+        networks = ",".join(invocation.values.get("networks") or ()) or None
         return client.get(invocation.path, invocation.parameters | {"networks": networks}).value
     if command.get("preview_path"):
         flags = {name: value for name, value in invocation.parameters.items() if value is True and name != "confirm"}

@@ -138,6 +138,7 @@ def test_commands_with_preview_need_confirmation_in_script(
     agent: Any, run_cli: Callable[..., Any], command: dict[str, Any]
 ) -> None:
     words, path = command_words(command), re.sub(r"\{\w+\}", "x", command["path"])
+    words += ["--replace"] if command["name"] == "vm backup restore" else []  # a new VM destroys nothing
     agent.on(command["method"], path, (200, {}))
     result = run_cli(words)
     if command.get("preview_path"):
@@ -172,6 +173,8 @@ def test_every_destructive_command_has_preview(
         "/v1/retention",
         "/v1/backup-destinations/x",
         "/v1/backup-keys/x",
+        "/v1/vm-backups/x",
+        "/v1/vm-backups/x/restore",
         "/v1/pools/x/nodes/x/acceptance",
     ):
         agent.on("GET", path, (200, {"items": [preview]} if "disks" in path or "centers" in path else preview))

@@ -44,6 +44,7 @@ NOT_RECORDED = {
     "event.vm.paused.bare",
     "event.vm.reboot-asked.reset",
     "event.vm.replacement-held",
+    "event.vm.restore-unreplicated",
     "event.vm.stopped",
     "event.vm.stray.elsewhere",
     "event.vm.unknown",

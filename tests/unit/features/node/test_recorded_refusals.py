@@ -61,6 +61,8 @@ from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, Repor
 from girginosvm.features.vm.tasks import ReportTask
 from girginosvm.features.vm_backup.reports import BeginVmBackup, ReportVmBackup, ReportVmBackupDeletion
 from girginosvm.features.vm_backup.scan_commands import ReportScan
+from girginosvm.features.vm_restore.commands import ReportRestoredDisks
+from girginosvm.features.vm_restore.replication import ReplicateRestoredVm
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
@@ -73,6 +75,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportForeign": lambda: ReportUnmanagedVms(node=NODE, domains=()),
     "ExpireRequest": lambda: ExpireRequest(vm="v", node=NODE, generation=1),
     "ReportTask": lambda: ReportTask(vm="v", node=NODE, task=1),
+    "ReportRestoredDisks": lambda: ReportRestoredDisks(vm="v", node=NODE, task=1),
+    "ReplicateRestoredVm": lambda: ReplicateRestoredVm(vm="v", node=NODE, secret="sealed:1:x"),
     "ReportDiskChange": lambda: ReportDiskChange(vm="v", node=NODE, change=1, step="create"),
     "CommitDiskChange": lambda: CommitDiskChange(vm="v", node=NODE, change=1, is_current=True),
     "BeginVmBackup": lambda: BeginVmBackup(vm="v", node=NODE, backup="b"),

@@ -36,6 +36,7 @@ from tests.support.feature_engine import FACTS, NODE, Engine
 UNNUMBERED = {
     "ReportTask",  # names the log index of its request
     "ReportReplicationAddress",  # is repeated until the database has it
+    "ReportRestoredDisks",  # names the log index of its request
     "ReportDiskChange",  # names its change and its step
     "ReportVmBackup",  # names its backup
     "ReportVmBackupDeletion",  # is sent by the only node that deletes the backup

@@ -186,7 +186,7 @@ def _find_command(candidates: Sequence[str], words: Sequence[str]) -> str:
                 return min(matches, key=len)
     for word in words[:1]:
         if verb := _closest(word, [name.split()[-1] for name in candidates]):
-            return next(name for name in candidates if name.split()[-1] == verb)
+            return min((name for name in candidates if name.split()[-1] == verb), key=len)
     return ""
 
 

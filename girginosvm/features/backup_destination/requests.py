@@ -144,7 +144,7 @@ class ShowRecoveryKey(AgentRequest, frozen=True, kw_only=True):
     permission="recoverykey.change",
     summary="Prove that you have a copy of the recovery key",
     response=dict[str, str],
-    examples=("girginosvm backup key confirm", "girginosvm backup key confirm --key-file recovery-key.txt"),
+    examples=("girginosvm backup key confirm --key-file recovery-key.txt",),
 )
 class ConfirmRecoveryKey(AgentRequest, frozen=True, kw_only=True):
     """Type or paste the key from your copy. Case, blanks and line breaks do not matter."""

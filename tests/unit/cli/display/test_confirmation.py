@@ -10,7 +10,8 @@ import pytest
 from girginosvm.cli.command_table import COMMANDS
 from tests.unit.cli.conftest import VM, Terminal
 
-DESTRUCTIVE_COMMANDS = [command for command in COMMANDS if command.get("destructive")]
+# The preview of `restore` is a POST, because it has the recovery key. It has tests of its own.
+DESTRUCTIVE_COMMANDS = [command for command in COMMANDS if command.get("destructive") and command["name"] != "restore"]
 
 
 def command_words(command: dict[str, Any]) -> list[str]:
@@ -173,6 +174,9 @@ def test_every_destructive_command_has_preview(
         "/v1/retention",
         "/v1/backup-destinations/x",
         "/v1/backup-keys/x",
+        "/v1/backups/x",
+        "/v1/vm-backups/x",
+        "/v1/vm-backups/x/restore",
         "/v1/vm-backups/x",
         "/v1/vm-backups/x/restore",
         "/v1/pools/x/nodes/x/acceptance",
@@ -201,3 +205,21 @@ def test_dry_run_says_that_an_image_in_use_would_not_be_deleted(agent: Any, run_
 def test_script_has_to_confirm_the_replaced_disk_of_a_pool(agent: Any, run_cli: Callable[..., Any]) -> None:
     result = run_cli("storage pool accept fast --node n2")
     assert ("(confirm-missing)" in result.stderr, agent.requests) == (True, [])
+
+
+@pytest.mark.parametrize(
+    ("option", "answer", "refused", "code", "text"),
+    [
+        ("--dry-run", None, "", 0, "nothing was changed"),
+        ("", None, "", 10, "(confirm-missing)"),
+        ("", "n\n", "", 5, "Replace the state of this node by the backup? [y/N] "),
+        ("", "y\n", "the cluster still runs", 10, "the cluster still runs"),
+    ],
+)
+def test_restore_only_previews_until_it_is_confirmed(agent, run_cli, monkeypatch, option, answer, refused, code, text):
+    agent.on("POST", "/v1/backups/restore", (200, {"cluster": "c1", "refused": refused}))
+    if answer:
+        monkeypatch.setattr(sys, "stdin", Terminal(answer))
+    result = run_cli(f"restore /center.tar.zst {option}", terminal=bool(answer))
+    assert (result.code, text in result.stderr) == (code, True)
+    assert [request.json.get("confirm", False) for request in agent.requests] == [False]

@@ -4,6 +4,7 @@ import argparse
 import io
 import json
 import re
+import shlex
 import sys
 from pathlib import Path
 
@@ -87,14 +88,14 @@ def test_every_help_example_parses(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
     for example in command["examples"]:
-        for name in re.findall(r"[\w./-]+\.(?:pem|json|yaml|pub)", example):
+        for name in re.findall(r"[\w./-]+\.(?:pem|json|yaml|pub|txt)", example):
             file = tmp_path / name.lstrip("/")
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("a certificate or key")
         line, _, stdin = example.partition(" <<< ")
         monkeypatch.setattr(sys, "stdin", io.StringIO(f"{stdin}\n"))
         if line.startswith("girginosvm "):
-            assert parse_line(line.removeprefix("girginosvm ")).command is command
+            assert parse_line(shlex.split(line)[1:]).command is command
 
 
 @pytest.mark.parametrize("command", ALL, ids=lambda command: command["name"])

@@ -78,7 +78,6 @@ def test_command_of_another_tool_gets_suggestion(words: str, suggestion: str) ->
 @pytest.mark.parametrize(
     ("words", "reason", "hint"),
     [
-        ("vm backup web01", "backups", "inside the guest"),
         ("vm pause web01", "pausing a VM", "vm stop VM"),
         ("update check", "release 1 has no 'update check'", "girginosvm --help"),
         ("quota set", "release 1 has no 'quota set'", "girginosvm --help"),

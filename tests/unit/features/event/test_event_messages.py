@@ -17,6 +17,9 @@ from tests.support.recorded_log import record_log
 CODES = [code for code in MESSAGES if code.startswith("event.")]
 # Messages that the recorded log does not contain.
 NOT_RECORDED = {
+    "event.backup.failed",
+    "event.backup.policy-incomplete",
+    "event.backup.policy-incomplete.center",
     "event.network.restored",
     "event.cluster.recovered",
     "event.cluster.recovered.both",

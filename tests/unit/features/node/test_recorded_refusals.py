@@ -14,6 +14,7 @@ from girginosvm.features.backup_check.reports import BeginCheckStage, ReportBack
 from girginosvm.features.backup_policy import steps as policy_steps
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
+from girginosvm.features.center_backup.reports import ReportLocalArchives
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
@@ -79,6 +80,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReplicateRestoredVm": lambda: ReplicateRestoredVm(vm="v", node=NODE, secret="sealed:1:x"),
     "ReportDiskChange": lambda: ReportDiskChange(vm="v", node=NODE, change=1, step="create"),
     "CommitDiskChange": lambda: CommitDiskChange(vm="v", node=NODE, change=1, is_current=True),
+    "ReportLocalArchives": lambda: ReportLocalArchives(node=NODE, archives=()),
     "BeginVmBackup": lambda: BeginVmBackup(vm="v", node=NODE, backup="b"),
     "ReportVmBackup": lambda: ReportVmBackup(vm="v", node=NODE, backup="b"),
     "ReportVmBackupDeletion": lambda: ReportVmBackupDeletion(backup="b", node=NODE),

@@ -3,6 +3,7 @@
 import { servingCenter, startClusterUpdates, stopClusterUpdates, watchCluster } from "./cluster_state.js";
 import { h, loadIcons } from "./components/dom.js";
 import { applyStoredTheme, languageAndTheme } from "./components/frame/appearance.js";
+import { backupBanners } from "./components/frame/backup_banners.js";
 import { updateFailoverBanner } from "./components/frame/failover_banner.js";
 import { operationsDrawer } from "./components/frame/operations_drawer.js";
 import { markCurrentPage, sidebar, updateSidebar } from "./components/frame/sidebar.js";
@@ -37,7 +38,8 @@ function skipLink(main) {
 function buildFrame() {
   const drawer = operationsDrawer();
   const [statusBanner, failoverBanner] = [h("div"), h("div", { class: "failover-banner" })];
-  const banners = h("div", { class: "banners", role: "status" }, statusBanner, failoverBanner);
+  const backups = backupBanners();
+  const banners = h("div", { class: "banners", role: "status" }, statusBanner, failoverBanner, backups.element);
   const main = h("main", { class: "main", id: "main", tabindex: "-1" });
   const side = sidebar();
   const top = topBar(() => showKeyboardHelp(page));
@@ -61,6 +63,7 @@ function buildFrame() {
   };
   const stops = [
     drawer.end,
+    backups.end,
     updateWriteButtons(),
     updateProgress(),
     watchCluster(drawWithCrumbs),

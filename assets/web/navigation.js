@@ -12,6 +12,7 @@ const ENTRIES = {
   storage: { icon: "storage", key: "s" },
   images: { icon: "images", key: "i" },
   replicas: { icon: "replicas", key: "h" },
+  backups: { icon: "backups", key: "b" },
   operations: { icon: "operations", key: "o", gap: true, narrow: true },
   events: { icon: "events", key: "e" },
   settings: { icon: "settings", key: "t", gap: true },

@@ -30,18 +30,23 @@ const LISTS = {
   decisions: ["/v1/ha/history", { sort: "-id", limit: String(NEWEST_ROWS) }],
   plans: ["/v1/plans", { sort: "vcpu" }, withIds((plan) => plan.name)],
   numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
+  backups: ["/v1/vm-backups", { sort: "-taken_at", limit: "1000" }],
+  backupStatus: ["/v1/backup-status"],
+  recoveryKeys: ["/v1/backup-keys"],
+  restored: ["/v1/cluster/restored"],
+  restoreState: ["/v1/cluster/restored?limit=1"],
   users: ["/v1/users"],
   tokens: ["/v1/tokens"],
   operations: ["/v1/operations", { sort: "-created_at", limit: String(NEWEST_ROWS) }],
   events: ["/v1/events", { sort: "-index", limit: String(NEWEST_ROWS) }],
 };
 // These answer with one object. It becomes the row `cluster`.
-const SINGLE_ROWS = ["failover", "outages"];
+const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState"];
 // These answer with all their items, and take no query.
-const UNPAGED = ["numa"];
+const UNPAGED = ["numa", "recoveryKeys"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
-  vm: ["vms", "nodes", "pools", "replicas", "protections", "numa"],
+  vm: ["vms", "nodes", "pools", "replicas", "protections", "numa", "backups", "backupStatus", "restored"],
   vm_found: ["vms", "protections"],
   vm_migration: ["protections", "numa"],
   vm_foreign: ["vms"],
@@ -50,7 +55,7 @@ const LISTS_BY_TABLE = {
   vm_restart: ["vms"],
   vm_pinning: ["numa"],
   plan: ["plans"],
-  node: ["nodes"],
+  node: ["nodes", "restored"],
   node_processor: ["nodes", "protections"],
   vm_processor: ["protections"],
   vm_uefi: ["protections"],
@@ -65,7 +70,7 @@ const LISTS_BY_TABLE = {
   network_gap: ["failover", "protections"],
   liveness_policy: ["failover", "protections"],
   member: ["nodes", "protections"],
-  member_gone: ["nodes", "vms"],
+  member_gone: ["nodes", "vms", "restored"],
   image: ["images"],
   network: ["networks"],
   network_problem: ["networks"],
@@ -90,11 +95,19 @@ const LISTS_BY_TABLE = {
   former_node: ["protections"],
   ha_vm: ["protections"],
   ha_decision: ["decisions", "protections"],
+  destination: ["backups"],
+  vm_backup: ["backups", "backupStatus", "restored"],
+  backup_run: ["backups", "backupStatus"],
+  backup_policy: ["backupStatus"],
+  backup_key: ["recoveryKeys"],
+  center_backup: [],
+  cluster_restore: ["restored", "restoreState"],
+  expected_vm: ["restored"],
   operation: ["operations"],
   event: ["events"],
-  user: ["users"],
+  user: ["users", "restored"],
   session: ["users"],
-  token: ["tokens"],
+  token: ["tokens", "restored"],
 };
 const LARGE_LIST = 1000;
 const MAX_SILENCE_MS = 45_000;
@@ -132,6 +145,13 @@ export async function fetchRow(name, id) {
 }
 /** The path and the query with which a list is loaded. */
 export const listRequest = (name) => LISTS[name];
+/** Let the server apply `filter` to a list that has only its newest rows; an empty one ends that. */
+export function filterList(name, filter) {
+  const { filter: oldFilter = "", ...query } = LISTS[name][1];
+  if (filter === oldFilter) return;
+  LISTS[name][1] = filter ? { ...query, filter } : query;
+  reloadSoon(name);
+}
 /** Whether a list is loaded, its last problem, and whether the server may have older rows. */
 export const loadState = (name) => kinds.get(name);
 
@@ -182,7 +202,7 @@ async function load(name) {
       : UNPAGED.includes(name)
         ? (await get(path)).items
         : await fetchAll(path, query, (rows) => isFirst && !combine && replaceRows(kind, rows, true));
-    kind.hasOlder = Boolean(query?.limit) && items.length >= NEWEST_ROWS;
+    kind.hasOlder = Boolean(query?.limit) && items.length >= Number(query.limit);
     if (name === "operations" && kind.hasOlder) items.push(...(await operationsBeyond(items)));
     const hadProblem = Boolean(kind.problem);
     kind.problem = null;

@@ -12,6 +12,7 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.texts.messages import message
+from girginosvm.features.cluster_restore.responses import RestoreStatus
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http import openapi
 from girginosvm.http.pages import static
@@ -221,6 +222,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_get("/v1/load/nodes", _no_host_load)
     application.router.add_get("/v1/cpu-models", _cpu_models)
     application.router.add_get("/v1/cpu-models/default", _default_cpu_model)
+    application.router.add_get("/v1/cluster/restored", _never_restored)
     application.router.add_get("/v1/schema", show_schema)
     application.router.add_get("/v1/events/stream", fake.stream)
     application.router.add_get("/v1/vms/{id}/serial", fake.serial)
@@ -283,6 +285,10 @@ async def _health(_: web.Request) -> web.Response:
 
 async def _no_host_load(_: web.Request) -> web.Response:
     return web.json_response({"items": []})
+
+
+async def _never_restored(_: web.Request) -> web.Response:
+    return web.json_response(msgspec.to_builtins(RestoreStatus(state="never-restored")))
 
 
 async def _mirror(_: web.Request) -> web.Response:

@@ -202,6 +202,7 @@ def sample_rows(vm_count: int, node_count: int = 3) -> dict[str, dict[str, Any]]
             }
         ],
         "plans": [],
+        "backup-keys": [],
         "numa-nodes": [],
         "reservations": [],
         "arpguard": [],

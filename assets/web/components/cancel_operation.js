@@ -13,6 +13,8 @@ const CANCELLABLE = new Set([
   "vm.rebuild",
   "vm.snapshot",
   "vm.backup",
+  "vm.backup-verify",
+  "vm.restore",
   "vm.migrate",
   "vm.move-disks",
   "vm.replicate",

@@ -15,6 +15,7 @@ const PAGES = [
   [/^image list$/, "images"],
   [/^net list$/, "network"],
   [/^storage (pool|disk) list$/, "storage"],
+  [/^vm backup list$/, "backups"],
   [/^operation list$/, "operations"],
   [/^event list$/, "events"],
   [/^(plan|user|token) list$/, "settings"],

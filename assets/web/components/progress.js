@@ -1,7 +1,7 @@
 // How far operations are. The figures change without any row in the database, so they are requested while there are
 // running operations and the page is visible, and written into all bars that are shown.
 import { get } from "../http.js";
-import { number, t } from "../i18n.js";
+import { bytes, duration, number, t } from "../i18n.js";
 import { rowsOf } from "../store.js";
 import { h, svg } from "./dom.js";
 
@@ -27,16 +27,32 @@ export const operationProgress = ({ id, progress }) =>
     progress === null ? null : progressBar(progress),
   );
 
+function transferText(transfer) {
+  if (!transfer) return "";
+  const { done_bytes: done, total_bytes: total, rate_bytes_s: rate, remaining_s: remaining } = transfer;
+  const parts = [t("transfer.done", { done: bytes(done), total: bytes(total) })];
+  if (rate !== null) parts.push(`${number(rate / 2 ** 20, 1)} MiB/s`);
+  if (remaining !== null) parts.push(t("transfer.left", { time: duration(remaining) }));
+  return parts.join(" · ");
+}
+
+/** The amount, the rate and the time left of a running operation that transfers data. They stay current, too. */
+export const operationTransfer = ({ id, transfer }) =>
+  h("span", { class: "transfer", "data-transfer": id }, transferText(transfer));
+
 const running = () => [...rowsOf("operations").values()].filter((operation) => operation.state === "running");
 
 async function refresh() {
-  const query = new URLSearchParams({ filter: "state=running", fields: "id,progress", limit: String(MAX_OPERATIONS) });
+  const fields = "id,progress,transfer";
+  const query = new URLSearchParams({ filter: "state=running", fields, limit: String(MAX_OPERATIONS) });
   const { items } = await get(`/v1/operations?${query}`);
   const rows = rowsOf("operations");
-  for (const { id, progress } of items) {
+  for (const { id, progress, transfer } of items) {
     const row = rows.get(id);
     if (row?.state !== "running") continue;
-    if (row.progress !== progress) rows.set(id, { ...row, progress });
+    if (row.progress !== progress || row.transfer || transfer) rows.set(id, { ...row, progress, transfer });
+    for (const element of document.querySelectorAll(`[data-transfer="${CSS.escape(id)}"]`))
+      element.textContent = transferText(transfer);
     // A bar may be older than its row, which also changes when the list is loaded again.
     for (const element of document.querySelectorAll(`[data-operation="${CSS.escape(id)}"]`)) {
       if (element.dataset.progress === String(progress)) continue;

@@ -58,6 +58,12 @@ const STATUS_KINDS = {
   "failover-paused": "attn",
   held: "attn",
   degraded: "fault",
+  complete: "ok",
+  damaged: "fault",
+  deleting: "work",
+  overdue: "fault",
+  "no-policy": "attn",
+  unsupported: "stop",
 };
 
 /** The shape of a state. */

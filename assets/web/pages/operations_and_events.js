@@ -7,7 +7,7 @@ import { emptyState } from "../components/empty_state.js";
 import { isBatch, operationTitle, startOrder, subjectName } from "../components/frame/operations_drawer.js";
 import { logSearch } from "../components/lists/log_search.js";
 import { column, resourcePage } from "../components/lists/resource_page.js";
-import { operationProgress } from "../components/progress.js";
+import { operationProgress, operationTransfer } from "../components/progress.js";
 import { actorText, eventElement, eventText, stepText, translatedElement } from "../components/server_messages.js";
 import { stateMark, statusKind, statusText } from "../components/status.js";
 import { time } from "../components/time.js";
@@ -124,7 +124,7 @@ function operationDetails(operation) {
           "div",
           {},
           h("p", {}, h("b", {}, detail), operation.problem && ` ${t("problem.code", { code: operation.problem.code })}`),
-          operation.state === "running" && operationProgress(operation),
+          operation.state === "running" && [operationProgress(operation), operationTransfer(operation)],
         ),
       ),
     isCancellable(operation) && h("div", { class: "btns" }, cancelButton(operation)),

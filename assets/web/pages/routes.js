@@ -25,10 +25,19 @@ const newSecurityGroup = lazyPage("firewall/security_group.js", "newSecurityGrou
 const storage = lazyPage("storage/storage.js", "storagePage");
 const images = lazyPage("storage/images.js", "imagesPage");
 const upload = lazyPage("storage/upload.js", "uploadPage");
+const vmBackups = lazyPage("backup/vm_backups.js", "vmBackupsPage");
+const backupStatus = lazyPage("backup/backup_status.js", "backupStatusPage");
+const policies = lazyPage("backup/policies.js", "policiesPage");
+const destinations = lazyPage("backup/destinations.js", "destinationsPage");
+const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
+const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
+const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
 const settings = lazyPage("settings.js", "settingsPage");
 const create = lazyPage("create.js", "createPage");
 const install = lazyPage("cluster/install.js", "installPage");
 const join = lazyPage("cluster/join.js", "joinPage");
+
+const BACKUP_PAGES = { status: backupStatus, policies, destinations, center: centerBackups, key: recoveryKey, restored };
 
 // By the first part of the address; each takes the rest of it.
 const ROUTES = {
@@ -46,6 +55,7 @@ const ROUTES = {
   storage,
   replicas,
   images: (rest) => (rest[0] === "upload" ? upload() : images(rest)),
+  backups: (rest) => (Object.hasOwn(BACKUP_PAGES, rest[0]) ? BACKUP_PAGES[rest[0]]() : vmBackups(rest)),
   operations,
   events,
   settings,

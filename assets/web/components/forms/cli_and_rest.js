@@ -11,7 +11,7 @@ export const quote = (text) => (UNQUOTED.test(text) ? text : `'${text.replaceAll
 const MAX_LINE_LENGTH = 72;
 // A password never appears where it could be copied.
 const isSecret = (schema) =>
-  schema?.writeOnly && (schema.maxLength < 1000 || schema["x-file"] === "private-key");
+  schema?.isSecret || (schema?.writeOnly && (schema.maxLength < 1000 || schema["x-file"] === "private-key"));
 
 /** The values of a request as they may be shown. */
 export const withoutSecrets = (values, schemas) =>
@@ -101,7 +101,9 @@ function commandLine({ cli, positionals = [], file }, values, schemas) {
       parts.push(" ", h("span", { class: "v" }, values[name] ? quote(String(values[name])) : name.toUpperCase()));
   }
   let width = parts.reduce((sum, part) => sum + (part.textContent ?? part).length, 0);
-  const options = Object.entries(values).filter(([name]) => !positionals.includes(name) && !isSecret(schemas[name]));
+  // Of a file, only the flag is shown.
+  const isShown = (schema) => schema?.["x-file"] || !isSecret(schema);
+  const options = Object.entries(values).filter(([name]) => !positionals.includes(name) && isShown(schemas[name]));
   const flagsToShow = [
     ...options.flatMap(([name, value]) => flags(name, value, schemas[name]).map((flag) => [name, ...flag])),
     ...(file ? [["file", "--file", file() ? quote(file()) : "FILE"]] : []),

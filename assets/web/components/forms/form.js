@@ -38,6 +38,7 @@ function groupFields(properties, groups) {
  * change. `overrides`: replaced parts of the schema, by field name. `folded`: groups under "More options".
  * An override can also have `choices`: [[value, text]] for a select, `rows` for a text area, and `describe(row)` for
  * the text after the name of a referenced object.
+ * With `isSecret`, its value is not repeated below the form. `only`: the fields to show, in their order.
  * `locks(values)`: numbers that follow from other fields, by field name. They are shown, but neither edited nor sent.
  * Returns {element, values(), showErrors(list), focus(), …}.
  */
@@ -51,15 +52,17 @@ export function form(
     onChange = () => {},
     preset = {},
     without = [],
+    only = null,
     overrides = {},
     folded = [],
   },
 ) {
   const root = schema;
+  const allProperties = resolveSchema(schema, root).properties;
   const properties = Object.fromEntries(
-    Object.entries(resolveSchema(schema, root).properties)
-      .filter(([name]) => !without.includes(name))
-      .map(([name, property]) => [name, { ...resolveSchema(property, root), ...overrides[name] }]),
+    (only ?? Object.keys(allProperties))
+      .filter((name) => !without.includes(name))
+      .map((name) => [name, { ...resolveSchema(allProperties[name], root), ...overrides[name] }]),
   );
   const required = (resolveSchema(schema, root).required ?? []).filter((name) => !without.includes(name));
   const fields = new Map();

@@ -4,7 +4,7 @@ import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
 import { runningUploads, watchUploads } from "../../uploads.js";
 import { h, icon, shape } from "../dom.js";
-import { operationProgress, progressBar } from "../progress.js";
+import { operationProgress, operationTransfer, progressBar } from "../progress.js";
 import { stepText, translatedElement } from "../server_messages.js";
 import { statusKind } from "../status.js";
 import { time } from "../time.js";
@@ -89,6 +89,7 @@ export function operationLine(operation) {
           : duration((Date.now() - Date.parse(operation.created_at)) / 1000),
       ),
       h("span", { class: "hide-narrow clip by" }, operation.actor),
+      operation.state === "running" && operationTransfer(operation),
       operation.problem &&
         h("p", { class: "why" }, errorText(operation.problem), isBatch(operation) && [". ", resultsLink(operation)]),
     ),

@@ -14,6 +14,7 @@ import { isAllowed } from "../../permissions.js";
 import { handoverNode } from "../../replica_state.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
+import { backupsTab } from "../backup/vm_backups_tab.js";
 import { firewallTab } from "../firewall/vm_firewall.js";
 import { failoverFingerprint } from "../ha/vm_failover.js";
 import { probeOf } from "../ha/vm_guest_probe.js";
@@ -36,6 +37,7 @@ const TABS = [
   "network",
   "firewall",
   "snapshots",
+  "backups",
   "schedules",
   "history",
 ];
@@ -45,11 +47,12 @@ const VIEWS = {
   serial: serialOutput,
   graphs: (id, currentVm) => graphs(power.path({ id }), "h3", () => currentVm() && presentMemory(currentVm())),
   snapshots: snapshotsTab,
+  backups: backupsTab,
   schedules: schedulesTab,
   history: eventsTab,
 };
 const CONSOLE_TABS = ["console", "serial"];
-const MANAGED_TABS = ["console", "graphs", "firewall", "snapshots", "schedules"];
+const MANAGED_TABS = ["console", "graphs", "firewall", "snapshots", "backups", "schedules"];
 const FULL_WIDTH_TABS = ["console", "firewall"];
 // These can change without an event about the VM.
 const QUIET_TABLES = ["vm_restart", "snapshot"];
@@ -153,7 +156,7 @@ export function vmDetail(id, visit) {
     if (drawTab) body.replaceChildren(...drawTab(vm, details).filter(Boolean));
     else if (MANAGED_TABS.includes(tab) && vm.ours === false)
       body.replaceChildren(h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node })));
-    else if (tab === "snapshots" && vm.adopted) body.replaceChildren(adoptedNote());
+    else if (["snapshots", "backups"].includes(tab) && vm.adopted) body.replaceChildren(adoptedNote());
     // Before the VM was loaded, the body had other content.
     else if (view && view.element.parentNode !== body) body.replaceChildren(view.element);
     dispatchEvent(new Event("crumbs"));

@@ -1,0 +1,32 @@
+// Banners above every page of an administrator: a restore of the center, or the recovery key, is not confirmed yet.
+import { t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
+import { to } from "../../router.js";
+import { rowsOf, watch } from "../../store.js";
+import { h, shape } from "../dom.js";
+
+// By the page that ends each.
+const BANNERS = {
+  restored: { list: "restoreState", permission: "restore.read", isOpen: (row) => row.state === "unconfirmed" },
+  key: { list: "recoveryKeys", permission: "recovery_key.read", isOpen: (key) => key.current && !key.confirmed_at },
+};
+
+function banner(page) {
+  const link = h("a", { class: "link", href: to("backups", page) }, t(`backups.banner.${page}.open`));
+  const text = h("p", {}, h("b", {}, t(`backups.banner.${page}`)), ` ${t(`backups.banner.${page}.say`)} `, link);
+  return h("div", { class: "status-note attn" }, shape("attn"), text);
+}
+
+/** Returns {element, end()}. The banners cannot be dismissed. */
+export function backupBanners() {
+  const element = h("div", { class: "backup-banners" });
+  const allowed = Object.entries(BANNERS).filter(([, { permission }]) => isAllowed(permission));
+  function draw() {
+    const pages = allowed.filter(([, { list, isOpen }]) => [...rowsOf(list).values()].some(isOpen)).map(([page]) => page);
+    if (element.dataset.pages !== String(pages)) element.replaceChildren(...pages.map(banner));
+    element.dataset.pages = String(pages);
+  }
+  const stops = allowed.map(([, { list }]) => watch(list, draw));
+  draw();
+  return { element, end: () => stops.forEach((stop) => stop()) };
+}

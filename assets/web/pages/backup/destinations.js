@@ -1,0 +1,142 @@
+// Destinations of backups: the list, and the dialogs that add, change, test, scan and remove one.
+import { h, icon } from "../../components/dom.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { menu } from "../../components/menu.js";
+import { stateMark } from "../../components/status.js";
+import { toast } from "../../components/toast.js";
+import { writeButton } from "../../components/write_buttons.js";
+import { findText, loadErrorTexts, t, translateMessage } from "../../i18n.js";
+import { changeButton } from "../vm/vm_dialog.js";
+import { backupDialog, moreMenu, named, secret } from "./backup_dialog.js";
+import { backupPage, detail, line, tag } from "./backup_frame.js";
+import { runningWork } from "./running_work.js";
+
+// In the order of the form. A test compares them with those that the server accepts.
+export const FIELDS_BY_KIND = {
+  local: ["path"],
+  s3: ["url", "bucket", "region", "path", "access_key", "secret_key", "ca_cert", "insecure"],
+  sftp: ["host", "port", "path", "user", "password", "private_key", "host_key"],
+  ftp: ["host", "port", "path", "user", "password", "ca_cert", "insecure"],
+  webdav: ["url", "path", "user", "password", "ca_cert", "insecure"],
+  gdrive: ["path", "client_id", "client_secret", "drive_token", "service_account", "shared_drive"],
+};
+// The flag that takes each secret on the command line.
+const SECRET_FLAGS = {
+  password: "password-file",
+  secret_key: "secret-key-file",
+  client_secret: "client-secret-file",
+  private_key: "private-key",
+  drive_token: "drive-token",
+  service_account: "service-account",
+};
+const FILES = ["private_key", "drive_token", "service_account", "ca_cert"];
+// A form gives longer texts several lines.
+const ONE_LINE = { maxLength: 999 };
+
+const kindText = (kind) => t(`destination.kind.${kind}`);
+
+/** Options of the form for a kind. For a destination that exists, it has only the values that the user changes. */
+function formOf(kind, current = {}) {
+  const overrides = { name: { default: current.name } };
+  const placeholders = {};
+  for (const name of FIELDS_BY_KIND[kind]) {
+    const key = `destination-${name}`;
+    const override = SECRET_FLAGS[name] ? secret(key, SECRET_FLAGS[name]) : named(key);
+    if (findText(`hint.${key}-${kind}`)) override["x-form"].hint = `${key}-${kind}`;
+    overrides[name] = { ...override, ...(FILES.includes(name) ? {} : ONE_LINE), default: current[name], isCurrent: true };
+    if (current.credentials?.includes(name) || (name === "ca_cert" && current.has_ca_cert))
+      placeholders[name] = () => t("destination.unchanged");
+  }
+  return { only: ["name", ...FIELDS_BY_KIND[kind]], overrides, placeholders };
+}
+
+const withoutNulls = (values) => Object.fromEntries(Object.entries(values).filter(([, value]) => value !== null));
+
+/** Say whether all nodes can use a destination. */
+async function showAccess({ name, nodes }) {
+  const failed = nodes.filter((node) => !node.ok);
+  if (!failed.length) return toast(t(nodes.length ? "destination.works" : "destination.saved", { name }));
+  await loadErrorTexts();
+  const reasons = failed.map((node) => `${node.node}: ${translateMessage(node.problem_said) ?? node.problem}`);
+  toast(`${t("destination.fails", { name })} ${reasons.join("; ")}`, "fault");
+}
+
+const add = (kind) =>
+  backupDialog("AddDestination", "destination-add", { kind: kindText(kind) }, {
+    fixed: { kind },
+    formOptions: formOf(kind),
+    adjust: withoutNulls,
+    done: showAccess,
+  });
+
+const dialogFor = (destination, action, key, options = {}) =>
+  backupDialog(action, key, destination, {
+    fixed: { destination: destination.id },
+    shown: { destination: destination.name },
+    ...options,
+  });
+
+const change = (destination) =>
+  dialogFor(destination, "SetDestination", "destination-change", {
+    formOptions: formOf(destination.kind, destination),
+    adjust: withoutNulls,
+    isReady: (values) => Object.keys(values).length > 0,
+    done: showAccess,
+  });
+
+const test = (destination) =>
+  dialogFor(destination, "CheckDestination", "destination-test", {
+    formOptions: {
+      without: destination.kind === "local" ? [] : ["create_marker"],
+      overrides: { create_marker: named("create-marker") },
+    },
+    done: showAccess,
+  });
+
+const scan = (destination) =>
+  dialogFor(destination, "ScanDestination", "destination-scan", {
+    formOptions: { overrides: { node: { "x-form": { hint: "scan-node", empty: "destination-scan.this-node" } } } },
+  });
+
+const remove = (destination) =>
+  dialogFor(destination, "RemoveDestination", "destination-remove", { danger: true, name: destination.name });
+
+const destinationLine = (destination) =>
+  line(
+    destination.name,
+    [tag(kindText(destination.kind)), destination.insecure && stateMark("attention", t("destination.insecure"))],
+    [
+      detail(h("span", { class: "mono" }, destination.location), destination.user),
+      destination.own_disk && h("p", { class: "backup-warning" }, stateMark("attention", t("destination.own-disk"))),
+    ],
+    [
+      changeButton(t("destination-test"), "destination.test", () => test(destination), destination.name),
+      moreMenu(destination.name, [
+        ["vm-set", "destination.change", () => change(destination)],
+        ["destination-scan", "vmbackup.scan", () => scan(destination)],
+        ["backups.remove", "destination.delete", () => remove(destination), true],
+      ]),
+    ],
+  );
+
+function addButton() {
+  const text = t("destination-add");
+  const button = writeButton(h("button", { type: "button", class: "btn compact" }, text, icon("down")), "destination.change");
+  const kinds = Object.keys(FIELDS_BY_KIND).map((kind) => ({ text: `${kindText(kind)}…`, action: () => add(kind) }));
+  return button && menu(button, text, kinds);
+}
+
+/** The page. */
+export const destinationsPage = () =>
+  backupPage("destinations", () => [
+    runningWork((operation) => operation.kind === "backup.scan"),
+    loadedList({
+      path: "/v1/backup-destinations",
+      tables: ["destination"],
+      title: t("backups.tab.destinations"),
+      lines: (destinations) => destinations.map(destinationLine),
+      emptyText: t("destination.none"),
+      button: addButton,
+      note: t("destination.note"),
+    }),
+  ]);

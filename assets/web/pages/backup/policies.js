@@ -1,0 +1,155 @@
+// Backup policies: the list, and the dialogs that create, change, run and delete one.
+import { h } from "../../components/dom.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { stateMark } from "../../components/status.js";
+import { dateTime, number, t } from "../../i18n.js";
+import { to } from "../../router.js";
+import { changeButton } from "../vm/vm_dialog.js";
+import { backupDialog, moreMenu, withDestinations } from "./backup_dialog.js";
+import { backupPage, detail, line } from "./backup_frame.js";
+
+const SELECTORS = ["projects", "tags", "vms"];
+const RULES = ["last", "daily", "weekly", "monthly"];
+const FIELDS_BY_GROUP = {
+  what: ["destination"],
+  selection: ["all_vms", ...SELECTORS, "center"],
+  window: ["cron", "window", "bandwidth_mib_s", "enabled"],
+  retention: RULES.map((rule) => `keep_${rule}`),
+};
+const NEW_POLICY = {
+  all_vms: true,
+  center: true,
+  cron: "0 1 * * *",
+  window: "6h",
+  keep_daily: 7,
+  keep_weekly: 4,
+};
+const EMPTY_POLICY = {
+  ...Object.fromEntries(SELECTORS.map((name) => [name, []])),
+  ...Object.fromEntries(FIELDS_BY_GROUP.retention.map((name) => [name, 0])),
+  bandwidth_mib_s: 0,
+  enabled: true,
+};
+
+/** Options of a form that begins with the values of `policy`. It has only those that the user changes. */
+function formOf(policy, choices) {
+  const overrides = {};
+  for (const [group, names] of Object.entries(FIELDS_BY_GROUP))
+    for (const name of names) {
+      const key = { destination: name, cron: name }[name] ?? `policy-${name}`;
+      overrides[name] = { "x-form": { label: key, hint: key, group }, default: policy[name] };
+    }
+  overrides.destination.choices = choices;
+  return { groups: Object.keys(FIELDS_BY_GROUP), overrides };
+}
+
+/** The values to send. One selector replaces the whole selection, so the unchanged ones go with it. */
+function withSelection(policy, changes) {
+  // An emptied number is 0: no limit, or no rule.
+  const values = Object.fromEntries(Object.entries(changes).map(([name, value]) => [name, value ?? 0]));
+  if (!["all_vms", ...SELECTORS].some((name) => name in values)) return values;
+  const next = { ...policy, ...values };
+  const used = next.all_vms ? [] : SELECTORS.filter((name) => next[name].length);
+  for (const name of ["all_vms", ...SELECTORS]) delete values[name];
+  const selection = used.length ? Object.fromEntries(used.map((name) => [name, next[name]])) : { all_vms: next.all_vms };
+  return { ...values, ...selection };
+}
+
+function create(policies, choices) {
+  const sent = { ...NEW_POLICY, destination: choices[0][0] };
+  const policy = { ...EMPTY_POLICY, ...sent };
+  // The server would change the policy of that name.
+  const isTaken = (name) => policies.some((other) => other.name === name);
+  backupDialog("SetBackupPolicy", "policy-create", {}, {
+    formOptions: { ...formOf(policy, choices), consequences: { name: (name) => isTaken(name) && t("policy.name-taken") } },
+    adjust: (changes) => withSelection(policy, { ...sent, ...changes }),
+    isReady: ({ name }) => !isTaken(name),
+  });
+}
+
+const change = (policy, choices) =>
+  backupDialog("SetBackupPolicy", "policy-change", policy, {
+    fixed: { name: policy.name },
+    formOptions: formOf(policy, choices),
+    adjust: (changes) => withSelection(policy, changes),
+    isReady: (values) => Object.keys(values).length > 0,
+  });
+
+function selectionText(policy) {
+  const lists = SELECTORS.filter((name) => policy[name].length);
+  return [
+    policy.all_vms && t("policy.all-vms"),
+    ...lists.map((name) => `${t(`field.policy-${name}`)}: ${policy[name].join(", ")}`),
+    policy.center && t("policy.center"),
+    t("policy.selected", { n: number(policy.selected_vms) }),
+  ];
+}
+
+function retentionText(policy) {
+  const rules = RULES.filter((rule) => policy[`keep_${rule}`]);
+  const counts = rules.map((rule) => t(`policy.keeps.${rule}`, { n: number(policy[`keep_${rule}`]) }));
+  return t("policy.keeps", { rules: counts.join(", ") });
+}
+
+function lastWindow({ last_at: lastAt, last_result: result }) {
+  if (!result) return "";
+  const text = t("schedule.last", { time: dateTime(lastAt), result: t(`run.${result}`) });
+  if (result === "done") return detail(text);
+  const link = h("a", { class: "link", href: to("backups", "status") }, t("backups.tab.status"));
+  return h("p", { class: "bad" }, text, " · ", link);
+}
+
+function policyLine(policy) {
+  const { name, state } = policy;
+  const dialogOptions = { fixed: { policy: name } };
+  const run = () => backupDialog("RunBackupPolicy", "policy-run", policy, dialogOptions);
+  const remove = () => backupDialog("RemoveBackupPolicy", "policy-delete", policy, { ...dialogOptions, danger: true });
+  const next = {
+    waiting: () => t("schedule.next", { time: dateTime(policy.next_at) }),
+    running: () => t("policy.running", { time: dateTime(policy.ends_at), n: number(policy.remaining_vms) }),
+    paused: () => t("policy.paused"),
+  }[state];
+  return line(
+    name,
+    stateMark({ waiting: "active", running: "working" }[state] ?? state),
+    [
+      detail(...selectionText(policy)),
+      detail(
+        t("policy.to", { name: policy.destination }),
+        [h("span", { class: "mono" }, policy.cron), " UTC"],
+        t("policy.window", { window: policy.window }),
+        policy.bandwidth_mib_s && `${number(policy.bandwidth_mib_s)} MiB/s`,
+        retentionText(policy),
+      ),
+      next && detail(next()),
+      lastWindow(policy),
+    ],
+    [
+      state === "waiting" && changeButton(t("policy-run"), "backuppolicy.run", run, name),
+      moreMenu(name, [
+        ["vm-set", "backuppolicy.change", () => withDestinations((choices) => change(policy, choices))],
+        ["delete", "backuppolicy.change", remove, true],
+      ]),
+    ],
+  );
+}
+
+function policyList() {
+  let policies = [];
+  const open = () => withDestinations((choices) => create(policies, choices));
+  return loadedList({
+    path: "/v1/backup-policies",
+    tables: ["backup_policy", "vm_backup", "destination", "cluster_restore", "vm"],
+    title: t("policy.title"),
+    lines(items) {
+      policies = items;
+      return items.map(policyLine);
+    },
+    emptyText: t("policy.none"),
+    button: () => changeButton(t("policy-create"), "backuppolicy.change", open),
+    note: t("policy.note"),
+  });
+}
+
+/** The page. */
+export const policiesPage = () => backupPage("policies", () => [policyList()]);

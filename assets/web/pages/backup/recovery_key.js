@@ -1,0 +1,80 @@
+// The recovery keys: the list, and the dialogs that show, confirm, add, rotate and remove one.
+import { h, icon } from "../../components/dom.js";
+import { dialog } from "../../components/forms/dialog.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { stateMark } from "../../components/status.js";
+import { toast } from "../../components/toast.js";
+import { send } from "../../http.js";
+import { dateTime, t } from "../../i18n.js";
+import { changeButton, showFailure } from "../vm/vm_dialog.js";
+import { backupDialog, moreMenu, secret } from "./backup_dialog.js";
+import { backupPage, detail, line, tag } from "./backup_frame.js";
+
+const PERMISSION = "recovery_key.change";
+
+const typeKey = (action, key) =>
+  backupDialog(action, key, {}, { formOptions: { overrides: { recovery_key: secret("recovery-key", "key-file") } } });
+const confirmKey = () => typeKey("ConfirmRecoveryKey", "key-confirm");
+const addKey = () => typeKey("AddRecoveryKey", "key-add");
+const rotate = () => backupDialog("RotateRecoveryKey", "key-rotate", {}, { danger: true });
+const remove = ({ id }) =>
+  backupDialog("RemoveRecoveryKey", "key-remove", { id }, { fixed: { id }, danger: true, name: id });
+
+const copy = (text) =>
+  navigator.clipboard.writeText(text).then(
+    () => toast(t("copied")),
+    () => toast(t("key-show.not-copied"), "fault"),
+  );
+
+/** Without an ID it is the current key, which the cluster creates if it has none. */
+async function show(id = "") {
+  const answer = await send("POST", "/v1/backup-keys/show", { id }).catch((problem) => problem);
+  if (answer instanceof Error) return showFailure(answer);
+  if (document.querySelector("dialog[open]")) return; // a second click
+  const box = dialog(
+    t("key-show.title", answer),
+    [h("p", {}, t("key-show.say")), h("pre", { class: "secret" }, answer.key)],
+    [
+      h("button", { type: "button", class: "btn", onclick: () => copy(answer.key) }, icon("copy"), t("copy")),
+      h("button", { type: "button", class: "btn primary", onclick: () => box.close() }, t("close")),
+    ],
+  );
+}
+
+function keyLine(key) {
+  const isUnconfirmed = key.current && !key.confirmed_at;
+  return line(
+    h("span", { class: "mono" }, key.id),
+    [tag(t(key.current ? "key.current" : "key.older")), isUnconfirmed && stateMark("attention", t("key.unconfirmed"))],
+    detail(
+      t(`key.origin.${key.origin}`, { time: dateTime(key.created_at) }),
+      key.confirmed_at && t("key.confirmed", { time: dateTime(key.confirmed_at) }),
+    ),
+    [
+      changeButton(t("key-show"), "recovery_key.show", () => show(key.id), key.id),
+      isUnconfirmed && changeButton(t("key-confirm"), PERMISSION, confirmKey),
+      moreMenu(key.id, [
+        key.current ? ["key-rotate", PERMISSION, rotate] : ["backups.remove", PERMISSION, () => remove(key), true],
+      ]),
+    ],
+  );
+}
+
+const firstKeyLine = () =>
+  line(t("key.none"), [], detail(t("key.none.say")), changeButton(t("key-create"), "recovery_key.show", () => show()));
+
+/** The page. */
+export const recoveryKeyPage = () =>
+  backupPage("key", () => [
+    loadedList({
+      path: "/v1/backup-keys",
+      tables: ["backup_key"],
+      title: t("key.title"),
+      lines: (keys) => [
+        ...(keys.some((key) => key.current) ? [] : [firstKeyLine()]),
+        ...keys.toSorted((a, b) => b.current - a.current).map(keyLine),
+      ],
+      button: () => changeButton(t("key-add"), PERMISSION, addKey),
+      note: t("key.note"),
+    }),
+  ]);

@@ -1,0 +1,104 @@
+// Makes, restores, verifies, protects and deletes backups of VMs.
+import { h } from "../../components/dom.js";
+import { toast } from "../../components/toast.js";
+import { get, send } from "../../http.js";
+import { dateTime, t, translateMessage } from "../../i18n.js";
+import { changeButton, showFailure } from "../vm/vm_dialog.js";
+import { backupDialog, moreMenu, named, withDestinations } from "./backup_dialog.js";
+
+const path = (backup, verb) => `/v1/vm-backups/${encodeURIComponent(backup.id)}/${verb}`;
+const wordsOf = (backup) => ({ name: backup.vm_name, time: dateTime(backup.taken_at), place: backup.destination });
+
+const dialogFor = (backup, action, key, { fixed = {}, ...options } = {}) =>
+  backupDialog(action, key, wordsOf(backup), { fixed: { backup: backup.id, ...fixed }, ...options });
+
+/** Open the dialog that backs up a VM: {id, name}. */
+export const backUp = (vm) =>
+  withDestinations((choices) =>
+    backupDialog("RunVmBackup", "backup-run", vm, {
+      fixed: { vm: vm.id },
+      shown: { vm: vm.name },
+      formOptions: {
+        preset: { destination: choices[0][0] },
+        overrides: {
+          destination: named("destination", { choices }),
+          bandwidth_mib_s: named("bandwidth", { "x-unit": "MiB/s" }),
+        },
+      },
+    }),
+  );
+
+/** What a restore would do differently from the backup. `load(values)` asks the server again. */
+function restoreRemarks(backup) {
+  const element = h("span", { class: "remarks", role: "status" });
+  let lastQuery = null;
+  async function load({ node, pool, networks }) {
+    const fields = [["node", node], ["pool", pool], ...networks.map((pair) => ["networks", pair])];
+    const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
+    if (query === lastQuery) return;
+    lastQuery = query;
+    // What is wrong with the values is shown when they are sent.
+    const { remarks = [] } = await get(`${path(backup, "restore")}?${query}`).catch(() => ({}));
+    if (query !== lastQuery) return;
+    element.replaceChildren(...remarks.map((remark) => h("span", {}, translateMessage(remark) ?? remark.says)));
+  }
+  return { element, load };
+}
+
+function restoreAsNew(backup) {
+  const remarks = restoreRemarks(backup);
+  const text = t(backup.vm_exists ? "backup-restore.say" : "backup-restore.say.deleted", wordsOf(backup));
+  dialogFor(backup, "RestoreBackup", "backup-restore", {
+    text: [text, remarks.element],
+    formOptions: {
+      without: ["replace"],
+      preset: { name: backup.vm_exists ? `${backup.vm_name.slice(0, 54)}-restored` : backup.vm_name },
+      onChange: remarks.load,
+      overrides: {
+        pool: { "x-form": { hint: "restore-pool", empty: "backup-restore.same-pool" } },
+        networks: named("restore-networks"),
+        start: named("restore-start"),
+      },
+    },
+  });
+}
+
+const restoreInPlace = (backup) =>
+  dialogFor(backup, "RestoreBackup", "backup-replace", {
+    fixed: { replace: true },
+    danger: true,
+    name: backup.vm_name,
+    formOptions: {
+      without: ["name", "node", "networks"],
+      overrides: {
+        pool: { "x-form": { hint: "restore-pool", empty: "backup-restore.same-pool" } },
+        start: { "x-form": { label: "restore-start", hint: "replace-start" } },
+      },
+    },
+  });
+
+const verify = (backup) => dialogFor(backup, "VerifyVmBackup", "backup-verify");
+
+const protect = (backup) =>
+  send("POST", path(backup, "protect"), { off: backup.protected }).then(
+    () => toast(t(backup.protected ? "backup-unprotect.said" : "backup-protect.said")),
+    showFailure,
+  );
+
+const remove = (backup) => dialogFor(backup, "RemoveVmBackup", "backup-delete", { danger: true, name: backup.vm_name });
+
+/** The buttons for a backup. One that is being made or deleted has none. */
+export function backupButtons(backup) {
+  if (!["complete", "damaged"].includes(backup.state)) return [];
+  const label = dateTime(backup.taken_at);
+  const isIntact = backup.state === "complete";
+  return [
+    isIntact && changeButton(t("backup-restore"), "vm.restore", () => restoreAsNew(backup), label),
+    ...moreMenu(label, [
+      ["backup-verify", "vmbackup.verify", () => verify(backup)],
+      [backup.protected ? "backup-unprotect" : "backup-protect", "vmbackup.protect", () => protect(backup)],
+      isIntact && backup.vm_exists && ["backup-replace", "vm.restore", () => restoreInPlace(backup), true],
+      !backup.protected && ["delete", "vmbackup.delete", () => remove(backup), true],
+    ]),
+  ];
+}

@@ -1,0 +1,114 @@
+// The backups of all VMs, also of deleted ones, and the details of one.
+import { fact } from "../../components/detail_panel.js";
+import { h } from "../../components/dom.js";
+import { emptyState } from "../../components/empty_state.js";
+import { column, resourcePage } from "../../components/lists/resource_page.js";
+import { stateMark } from "../../components/status.js";
+import { statusNote } from "../../components/status_note.js";
+import { time } from "../../components/time.js";
+import { bytes, dateTime, number, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
+import { to } from "../../router.js";
+import { filterList, loadState, rowsOf } from "../../store.js";
+import { backupHeader, isBackupTab, tag } from "./backup_frame.js";
+import { runningOperations, workNote } from "./running_work.js";
+import { backupButtons } from "./vm_backup_actions.js";
+
+const stateOf = (backup) => (backup.state === "running" ? "working" : backup.state);
+const deletedTag = (backup) => !backup.vm_exists && [" ", tag(t("backup.vm-deleted"))];
+
+// `filter` is the same condition for the server.
+const views = () => [
+  { id: "all", label: t("backups.view.all"), matches: () => true },
+  { id: "deleted", label: t("backups.view.deleted"), matches: (row) => !row.vm_exists, filter: "vm_exists=0" },
+  { id: "damaged", label: t("state.damaged"), matches: (row) => row.state === "damaged", filter: "state=damaged" },
+  { id: "protected", label: t("state.protected"), matches: (row) => row.protected, filter: "protected=1" },
+];
+
+/** The option `log` of `listPage`. If there are more backups than the store holds, the server applies the filter. */
+function newestMatches(kind) {
+  let isLong = false;
+  return {
+    find(isMatch, search, view) {
+      isLong ||= loadState(kind).hasOlder;
+      const [word] = search.match(/[a-z0-9-]+/) ?? [];
+      if (isLong) filterList(kind, [view.filter, word && `vm_name~${word}`].filter(Boolean).join());
+      const rows = [...rowsOf(kind).values()];
+      return [rows, isMatch ? rows.filter(isMatch) : rows];
+    },
+    footer: (rows) => [t(loadState(kind).hasOlder ? "rows.newest" : "rows", { n: number(rows.length) })],
+    hasMore: () => isLong,
+    isFiltered: () => false,
+    problem: () => null,
+    unfinishedText: () => null,
+    button: () => "",
+    clear() {},
+    end: () => filterList(kind, ""),
+  };
+}
+
+function backupDetails(backup) {
+  const vmLink = h("a", { class: "link", href: to("machines", backup.vm, "backups") }, backup.vm_name);
+  const verified = backup.verified_at ? dateTime(backup.verified_at) : t("backup.unverified");
+  const isAboutIt = ({ id, subject_id: subject }) => id === backup.operation || subject === backup.id;
+  return [
+    runningOperations(isAboutIt).map(workNote),
+    backup.damage && statusNote("fault", t("backup.damaged"), h("span", { lang: "en" }, backup.damage)),
+    h(
+      "dl",
+      { class: "facts" },
+      fact(t("col.of"), backup.vm_exists ? vmLink : [backup.vm_name, deletedTag(backup)]),
+      fact(t("col.project"), backup.project),
+      fact(t("col.at"), dateTime(backup.taken_at), time(backup.taken_at)),
+      fact(t("field.destination"), backup.destination),
+      fact(t("backup.policy"), backup.policy),
+      fact(t("backup.consistency"), backup.consistency && t(`consistency.${backup.consistency}`)),
+      fact(t("col.size"), bytes(backup.size_bytes)),
+      fact(t("backup.read"), backup.read_bytes ? bytes(backup.read_bytes) : ""),
+      fact(t("backup.sent"), backup.sent_bytes ? bytes(backup.sent_bytes) : ""),
+      fact(t("backup.verification"), backup.operation ? "" : verified),
+      fact(t("col.protection"), backup.protected ? t("backup.protected.say") : ""),
+      fact(t("fact.id"), h("span", { class: "mono" }, backup.id)),
+    ),
+  ];
+}
+
+function noBackups() {
+  const button = isAllowed("destination.change") ? t("backups.tab.destinations") : "";
+  return emptyState(t("backups.empty"), t("backups.empty.say"), button, to("backups", "destinations"));
+}
+
+/** The page. */
+export function vmBackupsPage(rest) {
+  const page = resourcePage({
+    name: "backups",
+    kind: "backups",
+    rest,
+    list: {
+      header: { element: backupHeader(""), end() {} },
+      views: views(),
+      log: newestMatches,
+      sort: "taken_at.down",
+      text: (backup) => backup.vm_name,
+      empty: noBackups,
+      columns: [
+        column("vm_name", "col.of", (row) => [row.vm_name, deletedTag(row)], { head: true, class: "name k-name" }),
+        column("state", "col.state", (row) => stateMark(stateOf(row)), { class: "k-state" }),
+        column("taken_at", "col.at", (row) => time(row.taken_at), { class: "k-a" }),
+        column("destination", "field.destination", (row) => row.destination, { class: "k-b" }),
+        column("project", "col.project", (row) => row.project, { class: "p4" }),
+        column("policy", "backup.policy", (row) => row.policy || "–", { class: "p3" }),
+        column("size_bytes", "col.size", (row) => bytes(row.size_bytes), { class: "num p2" }),
+      ],
+    },
+    detail: {
+      alsoWatch: ["operations"],
+      name: (backup) => backup.vm_name,
+      state: stateOf,
+      subtitle: (backup) => `${dateTime(backup.taken_at)} · ${backup.destination}`,
+      actions: backupButtons,
+      body: backupDetails,
+    },
+  });
+  return { ...page, stay: (name, next) => !isBackupTab(next[0]) && page.stay(name, next) };
+}

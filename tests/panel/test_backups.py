@@ -1,0 +1,335 @@
+"""Backups in the panel of a real node on a fake host, whose destination is a directory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from playwright.sync_api import Browser, Locator, Page, expect
+
+from girginosvm.features.backup_destination import validation
+from tests.integration.test_vm_backups import BackupNode
+from tests.panel.test_three_nodes import PASSWORD, go
+from tests.support import center_archives
+from tests.support.accessibility import LOOKS, check
+
+pytestmark = pytest.mark.web
+MARKUP = "<img src=x>"
+PAGES = ("", "/status", "/policies", "/destinations", "/center", "/key")
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupNode]:
+    """A node with the destination "nas", a user of each role, and the VM "web" with a backup."""
+    root = tmp_path_factory.mktemp("backups")
+    with BackupNode(root / "node", root / MARKUP) as node:
+        node.set_up()
+        for role in ("admin", "operator", "viewer"):
+            user = {"email": f"{role}@example.org", "password": PASSWORD, "role": role, "must_change": False}
+            node.call("POST", "/v1/users", user)
+        node.back_up(node.create_vm("web"))
+        yield node
+
+
+@pytest.fixture(scope="module")
+def daemon(run_fake_daemon: Any) -> Any:
+    with run_fake_daemon(5) as thread:
+        yield thread
+
+
+@pytest.fixture
+def open_panel(chromium: Browser, node: BackupNode) -> Iterator[Any]:
+    """``open_panel(address, role, look)`` signs in and opens a page. Errors in it fail the test."""
+    contexts, errors = [], []
+
+    def sign_in(address: str, role: str = "admin", look: tuple[int, Any, str] = LOOKS[0]) -> Page:
+        width, scheme, locale = look
+        context = chromium.new_context(
+            ignore_https_errors=True, locale=locale, color_scheme=scheme, viewport={"width": width, "height": 900}
+        )
+        contexts.append(context)
+        page = context.new_page()
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        page.on("response", lambda answer: errors.append(answer.url) if answer.status == 403 else None)
+        page.goto(f"https://127.0.0.1:{node.port}/{address}")
+        page.fill("[name=username]", f"{role}@example.org")
+        page.fill("[name=password]", PASSWORD)
+        page.keyboard.press("Enter")
+        page.wait_for_selector(".app")
+        return page
+
+    yield sign_in
+    for context in contexts:
+        context.close()
+    assert errors == []
+
+
+def press(scope: Page | Locator, name: str) -> None:
+    scope.get_by_role("button", name=name).click()
+
+
+def choose(line: Locator, item: str) -> None:
+    press(line, "More for")
+    line.get_by_role("menuitem", name=item).click()
+
+
+def submit(page: Page, **fields: str) -> None:
+    """Fill in the open dialog, send it, and wait until it has closed. ``typed`` is the name that it asks for."""
+    for name, value in fields.items():
+        page.fill("#typed-name" if name == "typed" else f"dialog [name={name}]", value)
+    page.click("dialog [type=submit]")
+    expect(page.locator("dialog")).to_have_count(0)
+
+
+def expect_toast(page: Page, text: str) -> None:
+    expect(page.locator(".toasts")).to_contain_text(text)
+
+
+def content_of(node: BackupNode, name: str) -> str:
+    """What the disk of a VM has."""
+    path = node.call("GET", f"/v1/vms/{name}")["disks"][0]["path"]
+    return str(node.host_state()["contents"][f"{node.root}{path}"])
+
+
+def test_vm_is_backed_up_and_restored(open_panel: Any, node: BackupNode) -> None:
+    vm = node.create_vm("shop")
+    node.write(vm, "the first order")
+    page = open_panel(f"#/machines/{vm}/backups", "operator")
+    line = page.locator(".backup-line")
+    press(page, "Back up…")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm vm backup run shop --destination nas")
+    submit(page)
+    expect_toast(page, "shop was backed up.")
+
+    choose(line, "Protect from deletion")
+    expect(line).to_contain_text("protected")
+    expect(line.get_by_role("menuitem", name="Delete…", include_hidden=True)).to_have_count(0)
+    choose(line, "End protection")
+    expect(line).not_to_contain_text("protected")
+
+    node.write(vm, "a mistake")
+    press(line, "Restore…")
+    submit(page)
+    expect_toast(page, "shop-restored was restored.")
+    assert (content_of(node, "shop-restored"), content_of(node, "shop")) == ("the first order", "a mistake")
+    choose(line, "Restore in place…")
+    expect(page.locator("dialog [type=submit]")).to_be_disabled()
+    submit(page, typed="shop")
+    expect_toast(page, "shop was restored.")
+    assert content_of(node, "shop") == "the first order"
+
+    node.finish("DELETE", f"/v1/vms/{vm}", force=True, purge=True)
+    go(page, "#/backups?show=deleted")
+    expect(page.locator("tr[data-id] th")).to_have_text(["shop deleted"])
+    page.click("tr[data-id]")
+    choose(page.locator(".detail"), "Delete…")
+    submit(page, typed="shop")
+    expect_toast(page, "The backup of shop was deleted.")
+    assert node.listed("shop") == []
+
+
+def test_node_applies_the_filter_of_a_long_list(open_panel: Any, node: BackupNode) -> None:
+    backup = node.call("GET", "/v1/vm-backups?vm=web")["items"][0]
+    newest = [backup | {"id": str(n), "vm_name": "newer"} for n in range(1000)]
+    page = open_panel("#/overview")
+    page.route(re.compile(r"/v1/vm-backups\?(?!.*filter)"), lambda route: route.fulfill(json={"items": newest}))
+    go(page, "#/backups")
+    expect(page.locator(".list .foot")).to_contain_text("1,000")
+    page.fill(".filter-field input", "WE")
+    expect(page.locator(f"tr[data-id='{backup['id']}']")).to_be_visible()
+    for view in ("Of deleted VMs", "Damaged", "Protected"):
+        with page.expect_response(re.compile("/v1/vm-backups.*filter")) as answer:
+            press(page, view)
+        assert answer.value.json()["items"] == []
+
+
+def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) -> None:
+    vm = "vm-00003"
+    transfer = {"done_bytes": 2**30, "total_bytes": 2**32, "rate_bytes_s": 50 * 2**20, "remaining_s": 61}
+    operation = next(iter(daemon.fake.rows["operations"].values())) | {
+        **{"id": "op-backup", "kind": "vm.backup", "subject_id": f"{vm}/backup", "state": "running"},
+        **{"problem": None, "finished_at": None, "progress": 25, "transfer": transfer},
+    }
+    daemon.put("operations", "operation", operation)
+    page = open_page(f"#/machines/{vm}")
+    page.route("**/backups?*", lambda route: route.fulfill(json={"items": []}))
+    page.locator(".detail").get_by_role("link", name="Backups").click()
+    work = page.locator(".running-work")
+    expect(work).to_contain_text("1 GiB of 4 GiB · 50 MiB/s · 1 min 1 s left")
+    assert check(page, "backup-running") == []
+    daemon.fake.rows["operations"]["op-backup"]["transfer"] = transfer | {"rate_bytes_s": None, "remaining_s": None}
+    expect(work.locator(".transfer")).to_have_text("1 GiB of 4 GiB")
+    with page.expect_request("**/v1/operations/op-backup/cancel"):
+        press(work, "Cancel")
+
+
+def test_destination_is_added_changed_and_removed(open_panel: Any, node: BackupNode, tmp_path: Path) -> None:
+    page = open_panel("#/backups/destinations")
+    expect(page.locator(".backup-line")).to_contain_text(MARKUP)
+    press(page, "Add destination")
+    page.get_by_role("menuitem", name="Directory…").click()
+    page.fill("dialog [name=name]", "second")
+    page.fill("dialog [name=path]", "relative")
+    page.click("dialog [type=submit]")
+    expect(page.locator("#e-path")).to_contain_text("expected an absolute path")
+    submit(page, path=str(tmp_path))
+    expect_toast(page, "All nodes can use second.")
+
+    line = page.locator(".backup-line", has_text=str(tmp_path))
+    choose(line, "Edit…")
+    submit(page, name="other")
+    press(line, "Test… other")
+    submit(page)
+    expect_toast(page, "All nodes can use other.")
+    choose(line, "Scan for backups…")
+    submit(page)
+    expect_toast(page, "other was scanned.")
+    choose(line, "Remove…")
+    submit(page, typed="other")
+    assert [row["name"] for row in node.call("GET", "/v1/backup-destinations")["items"]] == ["nas"]
+
+
+def test_each_kind_has_the_fields_of_the_server_and_repeats_no_secret(open_panel: Any) -> None:
+    page = open_panel("#/backups/destinations")
+    kinds = {
+        "s3": "S3",
+        "sftp": "SFTP",
+        "ftp": "FTP",
+        "webdav": "WebDAV",
+        "gdrive": "Google Drive",
+        "local": "Directory",
+    }
+    assert kinds.keys() == validation._FIELDS.keys()
+    for kind, text in kinds.items():
+        press(page, "Add destination")
+        page.get_by_role("menuitem", name=f"{text}…", exact=True).click()
+        page.wait_for_selector("dialog")
+        names = set(page.locator("dialog [name]").evaluate_all("fields => fields.map((field) => field.name)"))
+        assert names == {"name", *" ".join(validation._FIELDS[kind]).split()}
+        for name in names.intersection(validation.SECRETS):
+            page.fill(f"dialog [name={name}]", "planted")
+        expect(page.locator(".equivalent-details")).not_to_contain_text("planted")
+        page.keyboard.press("Escape")
+
+
+def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: BackupNode) -> None:
+    page = open_panel("#/backups/status?q=web")
+    expect(page.locator("tr[data-id]")).to_contain_text("No policy")
+    page.get_by_role("link", name="Policies").click()
+    press(page, "Create policy…")
+    page.get_by_label("All VMs").uncheck()
+    submit(page, name="nightly", vms="web", projects="shop", keep_weekly="")
+    line = page.locator(".backup-line")
+    expect(line).to_contain_text("VMs selected now: 1")
+    created = node.call("GET", "/v1/backup-policies/nightly")
+    assert (created["keep_daily"], created["keep_weekly"], created["center"]) == (7, 0, True)
+
+    press(page, "Create policy…")
+    page.fill("dialog [name=name]", "nightly")
+    expect(page.locator("dialog [type=submit]")).to_be_disabled()
+    page.keyboard.press("Escape")
+    choose(line, "Edit…")
+    submit(page, tags="gold", window="2h")
+    assert node.call("GET", "/v1/backup-policies/nightly") == created | {"tags": ["gold"], "window": "2h"}
+
+    press(line, "Run now…")
+    submit(page)
+    expect(line).to_contain_text(re.compile("Last run: .*, done"))
+    choose(line, "Delete…")
+    submit(page)
+    expect(line).to_have_count(0)
+
+
+def test_banner_stays_until_the_key_is_confirmed(open_panel: Any, node: BackupNode) -> None:
+    page = open_panel("#/overview")
+    banner, lines = page.locator(".backup-banners"), page.locator(".backup-line")
+    banner.get_by_role("link").click()
+    press(page, "Show…")
+    expect(page.locator("dialog .secret")).to_have_text(node.key())
+    page.keyboard.press("Escape")
+    press(page, "Confirm…")
+    page.fill("dialog textarea", node.key()[:-1])
+    page.click("dialog [type=submit]")
+    expect(page.locator("dialog")).to_contain_text("the recovery key is incomplete")
+    expect(page.locator(".equivalent-details")).not_to_contain_text(node.key()[:-1])
+    submit(page, recovery_key=f" {node.key().lower()}\n")
+    expect(banner).to_be_empty()
+
+    choose(lines, "Rotate…")
+    submit(page)
+    expect(banner).to_contain_text("The recovery key is not confirmed.")
+    press(page, "Add key…")
+    submit(page, recovery_key=center_archives.SAMPLE_KEY)
+    added = lines.filter(has_text="Added")
+    choose(added, "Remove…")
+    submit(page, typed=center_archives.SAMPLE_MANIFEST.key)
+    expect(lines).to_have_count(2)
+
+
+def test_center_is_backed_up_downloaded_and_deleted(open_panel: Any, node: BackupNode) -> None:
+    page = open_panel("#/backups/center")
+    press(page, "Back up now…")
+    with page.expect_response(lambda answer: answer.request.method == "POST") as started:
+        submit(page)
+    name = started.value.json()["name"]
+    line = page.locator(".backup-line", has_text=name).filter(has_text="at nas")
+    press(line, "Download to node…")
+    submit(page)
+    assert name in center_archives.local_archives(node)
+    press(line, "Delete…")
+    submit(page)
+    expect(line).to_have_count(0)
+    assert list(node.share.rglob(name)) == []
+
+
+@pytest.mark.parametrize(("role", "buttons"), [("viewer", 0), ("operator", 3)])
+def test_roles_see_only_what_they_may_do(open_panel: Any, node: BackupNode, role: str, buttons: int) -> None:
+    page = open_panel("#/backups/destinations", role)
+    expect(page.locator(".backup-line")).to_have_count(1)
+    expect(page.locator("main button, .backup-banners *, main [href$=key]")).to_have_count(0)
+    go(page, "#/backups/key")
+    expect(page.locator("main")).to_contain_text("Only administrators")
+    vm = node.call("GET", "/v1/vms/web")["id"]
+    go(page, f"#/machines/{vm}/backups")
+    last = page.locator(".backup-line").last
+    expect(last).to_be_visible()
+    assert page.locator(".loaded-list .section-head .btn").count() + last.locator(".btn").count() == buttons
+
+
+@pytest.mark.parametrize("look", LOOKS)
+def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int, str, str]) -> None:
+    node.call("POST", "/v1/backup-policies", {"name": "gold", "destination": "nas", "tags": ["gold"], "center": True})
+    center_archives.back_up(node)
+    backup = node.call("GET", "/v1/vm-backups?vm=web")["items"][0]
+    page = open_panel("#/overview", look=look)
+    addresses = {f"backups{part.replace('/', '-')}": f"#/backups{part}" for part in PAGES}
+    addresses |= {"backup": f"#/backups/{backup['id']}", "backups-of-vm": f"#/machines/{backup['vm']}/backups"}
+    violations = []
+    for name, address in addresses.items():
+        go(page, address)
+        page.wait_for_selector(".facts" if name == "backup" else ".backup-line, .backup-header ~ .rows tr[data-id]")
+        violations += check(page, f"{name}-{look[0]}")
+    assert violations == []
+
+
+def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: BackupNode) -> None:
+    """It replaces the state of the node, so it comes last."""
+    gone = node.create_vm("gone")
+    node.back_up(gone)
+    archive = center_archives.back_up(node)
+    node.finish("DELETE", f"/v1/vms/{gone}", force=True, purge=True)
+    node.create_vm("later")
+    center_archives.restore(node, archive, replace_cluster=True)
+    page = open_panel("#/overview")
+    page.get_by_role("link", name="Check the result").click()
+    expect(page.locator(".section", has_text="Missing VMs (1)")).to_contain_text(re.compile("gone.*backup of"))
+    expect(page.locator(".section", has_text="Changed VMs (1)")).to_contain_text("later")
+    expect(page.locator(".section", has_text="Users")).to_contain_text("viewer@example.org")
+    assert check(page, "backups-restored") == []
+    press(page, "Confirm restore…")
+    submit(page)
+    expect(page.locator(".backup-banners")).not_to_contain_text("The center was restored.")
+    assert node.call("GET", "/v1/cluster/restored")["state"] == "confirmed"

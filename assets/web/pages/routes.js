@@ -37,7 +37,14 @@ const create = lazyPage("create.js", "createPage");
 const install = lazyPage("cluster/install.js", "installPage");
 const join = lazyPage("cluster/join.js", "joinPage");
 
-const BACKUP_PAGES = { status: backupStatus, policies, destinations, center: centerBackups, key: recoveryKey, restored };
+const BACKUP_PAGES = {
+  status: backupStatus,
+  policies,
+  destinations,
+  center: centerBackups,
+  key: recoveryKey,
+  restored,
+};
 
 // By the first part of the address; each takes the rest of it.
 const ROUTES = {

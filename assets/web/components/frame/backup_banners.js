@@ -8,7 +8,7 @@ import { h, shape } from "../dom.js";
 // By the page that ends each.
 const BANNERS = {
   restored: { list: "restoreState", permission: "restore.read", isOpen: (row) => row.state === "unconfirmed" },
-  key: { list: "recoveryKeys", permission: "recovery_key.read", isOpen: (key) => key.current && !key.confirmed_at },
+  key: { list: "recoveryKeys", permission: "recoverykey.read", isOpen: (key) => key.current && !key.confirmed_at },
 };
 
 function banner(page) {
@@ -22,7 +22,9 @@ export function backupBanners() {
   const element = h("div", { class: "backup-banners" });
   const allowed = Object.entries(BANNERS).filter(([, { permission }]) => isAllowed(permission));
   function draw() {
-    const pages = allowed.filter(([, { list, isOpen }]) => [...rowsOf(list).values()].some(isOpen)).map(([page]) => page);
+    const pages = allowed
+      .filter(([, { list, isOpen }]) => [...rowsOf(list).values()].some(isOpen))
+      .map(([page]) => page);
     if (element.dataset.pages !== String(pages)) element.replaceChildren(...pages.map(banner));
     element.dataset.pages = String(pages);
   }

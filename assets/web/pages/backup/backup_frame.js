@@ -11,7 +11,7 @@ const TABS = {
   policies: "backuppolicy.read",
   destinations: "destination.read",
   center: "backup.read",
-  key: "recovery_key.read",
+  key: "recoverykey.read",
 };
 
 const tabText = (tab) => t(`backups.tab.${tab || "all"}`);

@@ -12,7 +12,7 @@ import { backupPage, detail, line, tag } from "./backup_frame.js";
 import { runningWork } from "./running_work.js";
 
 // In the order of the form. A test compares them with those that the server accepts.
-export const FIELDS_BY_KIND = {
+const FIELDS_BY_KIND = {
   local: ["path"],
   s3: ["url", "bucket", "region", "path", "access_key", "secret_key", "ca_cert", "insecure"],
   sftp: ["host", "port", "path", "user", "password", "private_key", "host_key"],
@@ -43,7 +43,12 @@ function formOf(kind, current = {}) {
     const key = `destination-${name}`;
     const override = SECRET_FLAGS[name] ? secret(key, SECRET_FLAGS[name]) : named(key);
     if (findText(`hint.${key}-${kind}`)) override["x-form"].hint = `${key}-${kind}`;
-    overrides[name] = { ...override, ...(FILES.includes(name) ? {} : ONE_LINE), default: current[name], isCurrent: true };
+    overrides[name] = {
+      ...override,
+      ...(FILES.includes(name) ? {} : ONE_LINE),
+      default: current[name],
+      isCurrent: true,
+    };
     if (current.credentials?.includes(name) || (name === "ca_cert" && current.has_ca_cert))
       placeholders[name] = () => t("destination.unchanged");
   }
@@ -62,12 +67,17 @@ async function showAccess({ name, nodes }) {
 }
 
 const add = (kind) =>
-  backupDialog("AddDestination", "destination-add", { kind: kindText(kind) }, {
-    fixed: { kind },
-    formOptions: formOf(kind),
-    adjust: withoutNulls,
-    done: showAccess,
-  });
+  backupDialog(
+    "AddDestination",
+    "destination-add",
+    { kind: kindText(kind) },
+    {
+      fixed: { kind },
+      formOptions: formOf(kind),
+      adjust: withoutNulls,
+      done: showAccess,
+    },
+  );
 
 const dialogFor = (destination, action, key, options = {}) =>
   backupDialog(action, key, destination, {
@@ -121,7 +131,10 @@ const destinationLine = (destination) =>
 
 function addButton() {
   const text = t("destination-add");
-  const button = writeButton(h("button", { type: "button", class: "btn compact" }, text, icon("down")), "destination.change");
+  const button = writeButton(
+    h("button", { type: "button", class: "btn compact" }, text, icon("down")),
+    "destination.change",
+  );
   const kinds = Object.keys(FIELDS_BY_KIND).map((kind) => ({ text: `${kindText(kind)}…`, action: () => add(kind) }));
   return button && menu(button, text, kinds);
 }

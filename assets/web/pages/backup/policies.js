@@ -51,7 +51,9 @@ function withSelection(policy, changes) {
   const next = { ...policy, ...values };
   const used = next.all_vms ? [] : SELECTORS.filter((name) => next[name].length);
   for (const name of ["all_vms", ...SELECTORS]) delete values[name];
-  const selection = used.length ? Object.fromEntries(used.map((name) => [name, next[name]])) : { all_vms: next.all_vms };
+  const selection = used.length
+    ? Object.fromEntries(used.map((name) => [name, next[name]]))
+    : { all_vms: next.all_vms };
   return { ...values, ...selection };
 }
 
@@ -60,11 +62,19 @@ function create(policies, choices) {
   const policy = { ...EMPTY_POLICY, ...sent };
   // The server would change the policy of that name.
   const isTaken = (name) => policies.some((other) => other.name === name);
-  backupDialog("SetBackupPolicy", "policy-create", {}, {
-    formOptions: { ...formOf(policy, choices), consequences: { name: (name) => isTaken(name) && t("policy.name-taken") } },
-    adjust: (changes) => withSelection(policy, { ...sent, ...changes }),
-    isReady: ({ name }) => !isTaken(name),
-  });
+  backupDialog(
+    "SetBackupPolicy",
+    "policy-create",
+    {},
+    {
+      formOptions: {
+        ...formOf(policy, choices),
+        consequences: { name: (name) => isTaken(name) && t("policy.name-taken") },
+      },
+      adjust: (changes) => withSelection(policy, { ...sent, ...changes }),
+      isReady: ({ name }) => !isTaken(name),
+    },
+  );
 }
 
 const change = (policy, choices) =>

@@ -10,7 +10,7 @@ import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { backupDialog, moreMenu, secret } from "./backup_dialog.js";
 import { backupPage, detail, line, tag } from "./backup_frame.js";
 
-const PERMISSION = "recovery_key.change";
+const PERMISSION = "recoverykey.change";
 
 const typeKey = (action, key) =>
   backupDialog(action, key, {}, { formOptions: { overrides: { recovery_key: secret("recovery-key", "key-file") } } });
@@ -51,7 +51,7 @@ function keyLine(key) {
       key.confirmed_at && t("key.confirmed", { time: dateTime(key.confirmed_at) }),
     ),
     [
-      changeButton(t("key-show"), "recovery_key.show", () => show(key.id), key.id),
+      changeButton(t("key-show"), "recoverykey.show", () => show(key.id), key.id),
       isUnconfirmed && changeButton(t("key-confirm"), PERMISSION, confirmKey),
       moreMenu(key.id, [
         key.current ? ["key-rotate", PERMISSION, rotate] : ["backups.remove", PERMISSION, () => remove(key), true],
@@ -61,7 +61,12 @@ function keyLine(key) {
 }
 
 const firstKeyLine = () =>
-  line(t("key.none"), [], detail(t("key.none.say")), changeButton(t("key-create"), "recovery_key.show", () => show()));
+  line(
+    t("key.none"),
+    [],
+    detail(t("key.none.say")),
+    changeButton(t("key-create"), "recoverykey.show", () => show()),
+  );
 
 /** The page. */
 export const recoveryKeyPage = () =>

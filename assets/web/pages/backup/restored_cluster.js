@@ -22,7 +22,11 @@ const missingLine = (vm) =>
       onNode(vm.node),
       vm.found && t(`restored.found.${vm.found}`, { node: vm.found_on }),
       vm.backup
-        ? h("a", { class: "link", href: to("backups", vm.backup) }, t("restored.backup", { time: dateTime(vm.backup_at) }))
+        ? h(
+            "a",
+            { class: "link", href: to("backups", vm.backup) },
+            t("restored.backup", { time: dateTime(vm.backup_at) }),
+          )
         : t("restored.no-backup"),
     ),
   );
@@ -37,7 +41,8 @@ const changedLine = (vm) =>
 const stoppedLine = (vm) =>
   line(vmLink(vm), [], detail(vm.project, onNode(vm.node), t(`restored.then.${vm.at_confirmation}`)));
 
-const settingLine = ({ kind, name, node }) => line(name, tag(findText(`restored.kind.${kind}`) ?? kind), detail(onNode(node)));
+const settingLine = ({ kind, name, node }) =>
+  line(name, tag(findText(`restored.kind.${kind}`) ?? kind), detail(onNode(node)));
 const loginLine = ({ name, role }) => line(name, tag(t(`role.${role}`)), []);
 
 /** A list with what to do about it; nothing if it is empty. `count`: how many there are, also beyond `lines`. */
@@ -52,15 +57,24 @@ function part(name, lines, count = lines.length) {
 }
 
 const confirmRestore = (status) =>
-  backupDialog("ConfirmRestore", "restored-confirm", { missing: number(status.vms_missing), nodes: number(status.absent_nodes.length) }, {
-    fixed: { confirm: true },
-    danger: true,
-    done: (answer) => toast(t("restored-confirm.said", { n: number(answer.vms_started) })),
-  });
+  backupDialog(
+    "ConfirmRestore",
+    "restored-confirm",
+    { missing: number(status.vms_missing), nodes: number(status.absent_nodes.length) },
+    {
+      fixed: { confirm: true },
+      danger: true,
+      done: (answer) => toast(t("restored-confirm.said", { n: number(answer.vms_started) })),
+    },
+  );
 
 function summary(status) {
   if (status.state === "never-restored") return statusNote("ok", t("restored.never"));
-  const origin = t("restored.from", { name: status.backup, time: dateTime(status.backup_at), n: number(status.vms_returned) });
+  const origin = t("restored.from", {
+    name: status.backup,
+    time: dateTime(status.backup_at),
+    n: number(status.vms_returned),
+  });
   if (status.state === "confirmed")
     return statusNote("ok", t("restored.confirmed", { time: dateTime(status.confirmed_at) }), origin);
   const button = changeButton(t("restored-confirm"), "restore.confirm", () => confirmRestore(status));
@@ -69,7 +83,10 @@ function summary(status) {
 
 const parts = (status) => [
   summary(status),
-  part("nodes", status.absent_nodes.map((name) => line(name, [], []))),
+  part(
+    "nodes",
+    status.absent_nodes.map((name) => line(name, [], [])),
+  ),
   part("missing", status.missing.map(missingLine), status.vms_missing),
   part("changed", status.changed.map(changedLine), status.vms_changed),
   part("stopped", status.stopped.map(stoppedLine), status.vms_stopped),

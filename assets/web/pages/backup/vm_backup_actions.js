@@ -32,8 +32,8 @@ export const backUp = (vm) =>
 function restoreRemarks(backup) {
   const element = h("span", { class: "remarks", role: "status" });
   let lastQuery = null;
-  async function load({ node, pool, networks }) {
-    const fields = [["node", node], ["pool", pool], ...networks.map((pair) => ["networks", pair])];
+  async function load({ name, node, pool, networks }) {
+    const fields = Object.entries({ name, node, pool, networks: networks.join() });
     const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
     if (query === lastQuery) return;
     lastQuery = query;
@@ -71,7 +71,7 @@ const restoreInPlace = (backup) =>
     formOptions: {
       without: ["name", "node", "networks"],
       overrides: {
-        pool: { "x-form": { hint: "restore-pool", empty: "backup-restore.same-pool" } },
+        pool: { "x-form": { hint: "restore-pool", empty: "backup-replace.same-pool" } },
         start: { "x-form": { label: "restore-start", hint: "replace-start" } },
       },
     },

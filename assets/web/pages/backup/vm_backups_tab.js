@@ -18,7 +18,12 @@ const backupLine = (backup) =>
     h("a", { href: to("backups", backup.id) }, dateTime(backup.taken_at)),
     [backup.state !== "complete" && stateMark(backup.state), backup.protected && tag(t("backup.protected"))],
     [
-      detail(time(backup.taken_at), backup.destination, bytes(backup.size_bytes), t(`consistency.${backup.consistency}`)),
+      detail(
+        time(backup.taken_at),
+        backup.destination,
+        bytes(backup.size_bytes),
+        t(`consistency.${backup.consistency}`),
+      ),
       detail(
         backup.policy && t("backup.by-policy", { name: backup.policy }),
         backup.verified_at ? t("backup.verified", { time: dateTime(backup.verified_at) }) : t("backup.unverified"),
@@ -31,7 +36,9 @@ const backupLine = (backup) =>
 /** `currentVm()`: the VM as it is now. The newest backup comes first. */
 export function backupsTab(id, currentVm) {
   let subjects = [id]; // of a verification, the subject is a backup
-  const work = runningWork(({ kind, subject_id: subject }) => KINDS.includes(kind) && subjects.includes(subject.split("/")[0]));
+  const work = runningWork(
+    ({ kind, subject_id: subject }) => KINDS.includes(kind) && subjects.includes(subject.split("/")[0]),
+  );
   const list = loadedList({
     path: `/v1/vms/${encodeURIComponent(id)}/backups?limit=${MAX_BACKUPS}`,
     tables: ["vm_backup", "backup_run", "destination"],

@@ -120,6 +120,8 @@ class Holding(msgspec.Struct, frozen=True):
     power_off: Call | None = None
     # ``give_way(tx, vm, kind)`` ends work that must not delay a request to start, stop, delete or move the VM.
     give_way: Callable[[Any, str, str], object] | None = None
+    # ``host_return(tx, former, node)`` keeps rows with their host when that joins again, as a node with another ID.
+    host_return: Callable[[Any, str, str], object] | None = None
     # After a restore of the center, the rules for ``vm`` and ``node`` apply to all VMs and nodes. This one replaces
     # them: ``Delete`` takes all rows or those of its ``where``, ``Call`` gets an empty ID, and the rows that ``Keep``
     # has for a node are settings, which its host gets back when it joins.

@@ -79,6 +79,13 @@ def make_way(tx: Tx, vm: str, kind: str) -> None:
             holding.give_way(tx, vm, kind)
 
 
+def follow_host(tx: Tx, former: str, node: str) -> None:
+    """Let the rows of other features follow a host that returns as another node. It can be repeated."""
+    for holding in tx.holdings:
+        if holding.host_return is not None and tx.has_table(holding.table):
+            holding.host_return(tx, former, node)
+
+
 def applies(db: Reader | Tx, table: str, level: int) -> bool:
     """Whether the cluster has reached the level of a rule, and the one that creates its table."""
     return db.level >= level and db.has_table(table)

@@ -48,6 +48,7 @@ def _vms_with_rows(tx: Tx, table: str) -> Iterator[str]:
 
 def move_settings(tx: Tx, former: str, node: str) -> None:
     """Give the settings that the backup has for a host to the node as which that host has returned."""
+    removals.follow_host(tx, former, node)
     for holding in tx.holdings:
         if isinstance(holding.restore, Keep) and any(isinstance(rule, Delete) for rule in holding.rules("node")):
             tx.execute(f"UPDATE {holding.table} SET node = ? WHERE node = ?", (node, former))

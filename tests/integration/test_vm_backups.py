@@ -205,3 +205,28 @@ def test_another_cluster_finds_the_backups_with_the_key(tmp_path: Path) -> None:
         other = old.share / backup["repository"].replace(vm, "00000000-0000-0000-0000-000000000000")
         (old.share / backup["repository"]).rename(other)
         assert (scan()["problem"]["code"], new.listed("")) == ("backup-unusable", [])
+
+
+def test_disk_that_is_larger_than_its_listed_size_is_restored(node: BackupNode) -> None:
+    """LVM rounds a size up to whole extents, and a host can fail in the middle of an enlargement."""
+    vm = node.create_vm("rounded")
+    node.write(vm, content := text(1))
+    with host_of(node).edit("volumes") as volumes:
+        (path,) = (path for path in volumes if vm in path)
+        volumes[path] = size_bytes = volumes[path] + 4 * MIB
+    backup = node.back_up(vm)
+    answer = node.finish("POST", f"/v1/vm-backups/{backup['id']}/restore", name="rounded-copy")
+    assert (answer["ended"]["problem"], backup["size_bytes"]) == (None, size_bytes)
+    (restored,) = (found for path, found in node.host_state()["contents"].items() if answer["vm"] in path)
+    assert hashlib.sha256(restored.encode()).digest() == hashlib.sha256(content.encode()).digest()
+
+
+def test_agent_that_is_stopped_leaves_no_export_that_could_fill_the_pool(tmp_path: Path) -> None:
+    with BackupNode(tmp_path / "n1", tmp_path / "share") as node:
+        vm = node.set_up().create_vm("web")
+        node.write(vm, text(20))
+        answer = node.call("POST", f"/v1/vms/{vm}/backups", {"bandwidth_mib_s": 1})
+        node.wait_for(f"/v1/operations/{answer['operation']}", lambda reply: reply["progress"] is not None)
+        assert vm in node.host_state()["exports"]
+        node.stop()
+        assert node.host_state()["exports"] == {}

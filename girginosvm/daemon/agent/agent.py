@@ -53,6 +53,7 @@ from girginosvm.state.reader import Reader, ReaderPool
 RESTART: Final = -1
 _RAFT_RESTART_TIMEOUT_S: Final = 10.0
 _STATUS_RETRY_S: Final = 0.2
+_END_EXPORTS_S: Final = 10  # systemd waits 30 s for the agent's end
 
 
 def port_error(config: Settings, error: OSError) -> HostError:
@@ -340,8 +341,18 @@ class Agent:
         await self._challenge_responder.close()
         if self._components is not None:
             await self._components.installation.close()
+            await _end_exports(self._components.node_context)
             await self._components.node_context.host.close()
         self._readers.close()
+
+
+async def _end_exports(context: NodeContext) -> None:
+    """Without an agent, nothing keeps the scratch files of backups from filling the pool of their guests."""
+    exports = context.host.disk_exports
+    with contextlib.suppress(TimeoutError, HostError):  # the next agent ends what is left
+        async with asyncio.timeout(_END_EXPORTS_S):
+            ends = [exports.finish(export.vm, succeeded=False) for export in await exports.observe()]
+            await asyncio.gather(*ends, return_exceptions=True)
 
 
 def node_name(config: Settings) -> str:

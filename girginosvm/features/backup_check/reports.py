@@ -18,11 +18,10 @@ from girginosvm.features.backup_destination.records import get_destination
 from girginosvm.features.node import service as nodes
 from girginosvm.features.vm_backup.records import get_backup
 from girginosvm.features.vm_backup.reports import MAX_ATTEMPTS, Failure, NodeId, work_ended
-from girginosvm.features.vm_backup.service import mark_damaged, mark_verified
+from girginosvm.features.vm_backup.service import LOST_DATA, mark_damaged, mark_verified
 from girginosvm.state.tx import Tx
 
 RETRY_MS: Final = 6 * 3600 * 1000
-_DAMAGE: Final = "data at the destination is missing or has been changed"
 _MAX_BACKUPS: Final = 5000  # so many IDs fit into a command
 _STEPS: Final = {
     "waiting": "step.check-waiting",
@@ -112,7 +111,7 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         check = _get_own_check(tx, self.check, self.node)
         damaged = [backup.id for backup in backups_at(tx, check.site) if backup.id in self.damaged]
-        mark_damaged(tx, damaged, _DAMAGE)
+        mark_damaged(tx, damaged, LOST_DATA)
         if not self.is_last:
             return {"check": self.check}
         if self.is_repaired:

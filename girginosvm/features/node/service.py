@@ -236,6 +236,7 @@ def move_settings_to(tx: Tx, old_node: str, new_node: str) -> None:
     tx.execute("UPDATE node_domain SET node = ? WHERE node = ?", (new_node, old_node))
     sql = "UPDATE node_cordon SET node = ? WHERE node = ? AND holder IN ('person', 'maintenance')"
     tx.execute(sql, (new_node, old_node))
+    removals.follow_host(tx, old_node, new_node)
 
 
 def has_own_data(db: Reader | Tx, node: str) -> bool:

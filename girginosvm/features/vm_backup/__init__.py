@@ -6,7 +6,7 @@ from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Kee
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.holdings import WAIT_HINT
-from girginosvm.features.vm_backup import commands, queries, records, reports, runs, scan_commands, schema
+from girginosvm.features.vm_backup import commands, queries, records, reports, runs, scan_commands, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -40,6 +40,7 @@ HOLDINGS: Final = (
             Delete(),  # the files stay, and a scan finds them again
         ),
         backup_key=Block(phrase("backups of these VMs need it"), named_by="vm_name", where="key = ?1"),
+        host_return=service.follow_host,
     ),
     Holding(
         "backup_run",

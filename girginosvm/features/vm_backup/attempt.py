@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Coroutine
 from typing import Any, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from girginosvm import __version__
 from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.backup.exports import Export, ExportSpec, export_ended
@@ -47,6 +49,7 @@ async def back_up(context: NodeContext, run: BackupRun) -> CompleteBackup:
     source = await context.read(lambda reader: _load_source(reader, context, run, path))
     files = await context.host.firmware.read_files(run.vm)
     export = await exports.begin(_export_spec(context, run, source))
+    source = source._replace(spec=_with_real_sizes(source.spec, export))
     job = WriteBackup(
         repository=repository,
         backup=run.id,
@@ -130,6 +133,12 @@ def _export_spec(context: NodeContext, run: BackupRun, source: _Source) -> Expor
         disks={f"disk{number}": disk for number, disk in source.disks.items()},
         scratch_directory=context.host_path(source.scratch_pool.path),
     )
+
+
+def _with_real_sizes(spec: VmSpec, export: Export) -> VmSpec:
+    """A disk can be larger than the database says: LVM rounds up, and an enlargement can be interrupted."""
+    pairs = zip(spec.disks, export.disks, strict=True)
+    return replace(spec, disks=tuple(replace(disk, size_bytes=exported.size_bytes) for disk, exported in pairs))
 
 
 def _manifest(context: NodeContext, run: BackupRun, source: _Source, export: Export) -> bytes:

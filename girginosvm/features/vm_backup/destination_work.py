@@ -5,8 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.backup.vm_jobs import DeleteBackups
-from girginosvm.core.errors import PreconditionFailed, as_problem
+from girginosvm.core.errors import PreconditionFailed, Problem, as_problem
 from girginosvm.features.context import NodeContext
 from girginosvm.features.vm_backup.records import BackupScan, StoredBackup, find_run
 from girginosvm.features.vm_backup.reporting import deliver
@@ -59,19 +60,28 @@ class DestinationReconciler:
         rows = [row for row in rows if row.repository == rows[0].repository and await self._report(row)]
         if not rows:
             return
+        failure = None
         try:
-            job = DeleteBackups(
-                repository=await repository_of(context, rows[0]),
-                snapshots=tuple(row.snapshot for row in rows),
-                frees_space=not await context.read(partial(_is_in_use, backup=rows[0])),
-            )
-            if reason := await context.workers.run(job):
-                context.log.warning("backup.space-not-freed", repository=rows[0].repository, detail=reason)
-            failure = None
+            repository, snapshots = await repository_of(context, rows[0]), tuple(row.snapshot for row in rows)
+            await context.workers.run(DeleteBackups(repository=repository, snapshots=snapshots, frees_space=False))
         except Exception as error:
             failure = Failure.of(as_problem(error))
+        else:
+            if not await context.read(partial(_is_in_use, backup=rows[0])):
+                await self._free_space(repository)
         for row in rows:
             await self._report(row, is_deleted=failure is None, failure=failure)
+
+    async def _free_space(self, repository: RepositorySpec) -> None:
+        """This is a job of its own, because the backups are gone however it ends."""
+        try:
+            reason = await self._context.workers.run(
+                DeleteBackups(repository=repository, snapshots=(), frees_space=True)
+            )
+        except Problem as problem:
+            reason = problem.detail
+        if reason:
+            self._context.log.warning("backup.space-not-freed", repository=repository.path, detail=reason)
 
     async def _report(self, row: StoredBackup, *, is_deleted: bool = False, failure: Failure | None = None) -> bool:
         """Returns whether the log still had the deletion."""

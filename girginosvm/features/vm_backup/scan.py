@@ -21,7 +21,7 @@ from girginosvm.features.vm_backup.records import BackupScan, StoredBackup, back
 from girginosvm.features.vm_backup.reporting import deliver
 from girginosvm.features.vm_backup.reports import CompleteBackup, Failure
 from girginosvm.features.vm_backup.scan_commands import MAX_ROWS, ReportScan
-from girginosvm.features.vm_backup.service import needed_node
+from girginosvm.features.vm_backup.service import has_lost_its_node, needed_node
 from girginosvm.state.reader import Reader
 
 _REPOSITORIES_IN_A_JOB: Final = 25
@@ -55,7 +55,7 @@ class _Scanner:
         for start in range(0, len(paths), _REPOSITORIES_IN_A_JOB):
             # Read before the destination is, so that a backup that is completed meanwhile does not count as missing.
             listed = await context.read(partial(self._load_backups, paths[start : start + _REPOSITORIES_IN_A_JOB]))
-            known = {path: tuple(backup.snapshot for backup in backups) for path, backups in listed.items()}
+            known = await context.read(partial(_known_snapshots, listed))
             job = ReadRepositories(destination=destination, keys=keys, known=known, manifest_name=MANIFEST_FILE)
             await self._report_differences(listed, await context.workers.run(job))
         if self._unreadable:
@@ -93,6 +93,14 @@ class _Scanner:
                 yield _to_backup(repository, snapshot, content)
             except Invalid as error:
                 self._unreadable[repository.path] = error.code, error.cause
+
+
+def _known_snapshots(listed: dict[str, list[StoredBackup]], reader: Reader) -> dict[str, tuple[str, ...]]:
+    """A backup that has lost its node is reported again, so that it gets the one that has found it."""
+    return {
+        path: tuple(backup.snapshot for backup in backups if not has_lost_its_node(reader, backup))
+        for path, backups in listed.items()
+    }
 
 
 def _to_backup(repository: FoundRepository, snapshot: str, content: bytes) -> CompleteBackup:

@@ -14,8 +14,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup_destination.records import get_destination
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
-from girginosvm.features.vm_backup.records import BackupScan, find_scan, resolve
+from girginosvm.features.vm_backup.records import BackupScan, find_backup, find_scan, resolve
 from girginosvm.features.vm_backup.reports import CompleteBackup, Failure, NodeId, insert_backup, work_ended
+from girginosvm.features.vm_backup.service import LOST_DATA, has_lost_its_node, mark_damaged, user_of
 from girginosvm.state.tx import Tx
 
 MAX_ROWS: Final = 100  # of each kind in one report
@@ -100,15 +101,26 @@ class ReportScan(Command, frozen=True, kw_only=True):
             if resolve(tx, backup.id) is None:
                 insert_backup(tx, backup, destination=self.destination, node=self.node, policy="")
                 added += 1
-        for backup_id in self.missing:
-            sql = "DELETE FROM vm_backup WHERE id = ? AND destination = ? AND deleter = ''"
-            removed += tx.execute(sql, (backup_id, self.destination))
+            elif (row := find_backup(tx, backup.id)) and row.destination == self.destination:
+                node = self.node if has_lost_its_node(tx, row) else row.node
+                tx.execute("UPDATE vm_backup SET node = ? WHERE id = ?", (node, row.id))
+        removed += sum(self._remove(tx, backup) for backup in self.missing)
         tx.execute(
             "UPDATE backup_scan SET added = ?, removed = ? WHERE destination = ?", (added, removed, self.destination)
         )
         if self.is_last:
             self._finish(tx, msgspec.structs.replace(scan, added=added, removed=removed))
         return {"destination": self.destination}
+
+    def _remove(self, tx: Tx, backup: str) -> int:
+        """Return how many rows were deleted. Running work needs its row, and a protection outlasts an empty share."""
+        row = find_backup(tx, backup)
+        if row is None or row.destination != self.destination or row.deleter:
+            return 0
+        if row.protected or user_of(tx, backup):
+            mark_damaged(tx, (backup,), LOST_DATA)
+            return 0
+        return tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
 
     def _finish(self, tx: Tx, scan: BackupScan) -> None:
         failure, subject = self.failure or Failure("", ""), self.destination

@@ -12,7 +12,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup_destination.records import get_destination
+from girginosvm.features.backup_destination.records import all_destinations, get_destination
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.records import find_node
 from girginosvm.features.operation import service as operations
@@ -28,6 +28,7 @@ BackupRef = Annotated[
     str, field("ID of the backup, or its first characters.", resource="vm-backup", min_length=1, max_length=63)
 ]
 MAX_DISKS_TIB: Final = 8
+LOST_DATA: Final = "data at the destination is missing or has been changed"
 _USERS_SQL: Final = (
     "SELECT o.kind FROM backup_use u JOIN operation o ON o.id = u.operation WHERE o.state = 'running' AND u.backup "
 )
@@ -103,6 +104,19 @@ def needed_node(db: Database, backup: StoredBackup) -> str:
     """
     is_on_one_node = get_destination(db, backup.destination).is_on_own_disk
     return backup.node if is_on_one_node and find_node(db, backup.node) else ""
+
+
+def has_lost_its_node(db: Database, backup: StoredBackup) -> bool:
+    """Whether a backup is on the own disk of a host that was removed from the cluster."""
+    return get_destination(db, backup.destination).is_on_own_disk and find_node(db, backup.node) is None
+
+
+def follow_host(tx: Tx, former: str, node: str) -> None:
+    """Give the backups on the own disk of a host to the node as which that host has returned."""
+    for destination in all_destinations(tx):
+        if destination.is_on_own_disk:
+            sql = "UPDATE vm_backup SET node = ? WHERE destination = ? AND node = ?"
+            tx.execute(sql, (node, destination.id, former))
 
 
 def choose_node(db: Database, backup: StoredBackup) -> str:

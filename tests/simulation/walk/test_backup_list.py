@@ -1,0 +1,74 @@
+"""The list of backups stays true when destinations lose files, workers fail and hosts return."""
+
+import pytest
+
+from girginosvm.core.errors import HostError
+from girginosvm.features.vm_backup import service
+from tests.simulation.walk import join
+from tests.simulation.walk import restore as center
+from tests.simulation.walk.backups import Archive
+from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.test_backups import back_up, backups, change, outcome, until, with_destination
+from tests.simulation.walk.test_restored_center import bring_back, confirm
+from tests.simulation.walk.test_returning_copies import remove
+
+
+@pytest.mark.parametrize("reason", ["protected", "being read"])
+@with_destination
+async def test_scan_marks_a_missing_backup_that_cannot_be_deleted(run, reason):
+    await back_up(run)
+    backup, (snapshots,) = backups(run)[0].id, run.world.archive.repositories.values()
+    if reason == "protected":
+        await run.do("ProtectVmBackup", backup=backup)
+    else:
+        run.world.archive.duration_s = 60
+        await run.do("RestoreBackup", backup=backup, name="copy")
+    saved = snapshots.popitem()
+    await run.do("ScanDestination", destination="nas", node="h2")
+    await until(lambda: outcome(run, "backup.scan") == "done")
+    assert [each.state for each in backups(run)] == ["damaged"]
+    snapshots.update([saved])
+    change(run, lambda tx: service.mark_verified(tx, [backup]))
+
+
+def test_deleted_backup_leaves_the_list_although_the_prune_was_killed(monkeypatch):
+    delete = Archive._delete
+
+    async def die_in_the_prune(archive, job, progress):
+        await delete(archive, job, progress)
+        if job.frees_space:
+            raise HostError("worker-failed", "the worker was killed by signal 9")
+        return ""
+
+    async def sequence(run):
+        await step(run, "add_destination", name="nas")
+        await back_up(run)
+        await step(run, "RemoveVmBackup", backup=backups(run)[0].id)
+        assert (outcome(run, "vm.backup-delete"), backups(run)) == ("done", [])
+        assert "backup.space-not-freed" in run.world.output.getvalue()
+
+    monkeypatch.setattr(Archive, "_delete", die_in_the_prune)
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("first", ["h1", "h2", None])
+def test_backups_on_the_disk_of_a_host_return_with_it(first):
+    """``first`` restores the center. Without that, the host was removed as a lost one, and needs a scan."""
+
+    async def sequence(run):
+        await step(run, "add_destination", name="disk", shared=False)
+        await back_up(run)
+        if first:
+            archive = center.back_up(run)
+            await bring_back(run, archive, center.lose_cluster(run), first, *{"h1", "h2"} - {first})
+            await confirm(run)
+        else:
+            node = run.cluster.node("h1")
+            exported = join.detach(node)
+            remove(run, node, lost=True)
+            await join.join(run.world, node, run.cluster, exported)
+            await run.settle()
+            await step(run, "ScanDestination", destination="disk", node="h1")
+        assert run.cluster.query("ShowVmBackup", backup=backups(run)[0].id).node == "h1"
+
+    run_sequence(sequence)

@@ -1,0 +1,1 @@
+"""Reads the files in the disks of a guest with libguestfs."""

@@ -12,7 +12,6 @@ from typing import IO, Any, Final, TypeVar
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
-from girginosvm.cli.display import output
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError, usage_error
 
@@ -33,10 +32,7 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
         query["cursor"] = listing["next"]
         page = _when_open(lambda: client.get(invocation.path, query).value, console)
         listing |= {"items": listing["items"] + page["items"], "next": page["next"]}
-    if listing["path"]:
-        console.print_result({"items": listing["items"]}, invocation)
-    else:
-        output.write({"items": listing["filesystems"]}, invocation.options._format or "table", console.stdout)
+    console.print_result({"items": listing["items" if listing["path"] else "filesystems"]}, invocation)
     if listing["next"]:
         console.stdout.flush()
         console.print_message("more rows follow; without --limit, all are shown")

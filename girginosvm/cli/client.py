@@ -105,13 +105,15 @@ class Client:
         return self._request(method, path, body, headers, max_tries=_MAX_TRIES if key else 1)
 
     def stream(self, path: str, query: dict[str, Any]) -> Iterator[bytes]:
-        """Yield the body of an endless response as it arrives, without a timeout."""
+        """Yield the body of a long or endless response as it arrives, without a timeout."""
         connection, response = self._open("GET", with_query(path, query), None, {}, timeout=None)
         try:
             if response.status >= 400:
                 raise error_from_response(response.status, _decode(response.read()))
             while chunk := response.read1(65536):
                 yield chunk
+            if response.length:  # less than its Content-Length
+                raise http.client.IncompleteRead(b"", response.length)
         except (OSError, http.client.HTTPException) as error:
             raise _connection_lost(error) from error
         finally:

@@ -169,6 +169,10 @@ class CommandLine:
             from girginosvm.cli import serial_console  # imports aiohttp
 
             return serial_console.run(invocation, client, self._console)
+        if command["name"] == "vm backup files":
+            from girginosvm.cli import backup_files  # rarely needed
+
+            return backup_files.run(invocation, client, self._console)
         if command["name"] == "ha screenshot" and invocation.is_table:
             from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
 

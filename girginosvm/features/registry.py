@@ -59,6 +59,7 @@ FEATURES: Final = (
     "center_backup",
     "backup_check",
     "backup_policy",
+    "backup_files",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -245,6 +245,8 @@ def _streaming_responses(kind: type[StreamingRequest]) -> dict[int, Any]:
     if kind.action.status == 101:
         return {101: {"description": "The connection continues as a WebSocket."}}
     content = {"application/json": {"schema": _UPLOADED}} if kind.is_upload else {kind.media_type: _TEXT}
+    if kind.media_type in _BINARY:
+        return {kind.action.status: {"description": kind.action.summary, "content": _BINARY}}
     return {kind.action.status: {"description": kind.action.summary, "content": content}}
 
 

@@ -1,6 +1,6 @@
 """Handlers of streaming requests: serial consoles, and images for other nodes.
 
-Uploads and live events have modules of their own.
+Uploads, attachments and live events have modules of their own.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from aiohttp import web
 
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.http.attachments import send_attachment
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.consoles import ConsoleServer
 from girginosvm.http.credentials import AccessRecheck
@@ -39,6 +40,8 @@ def handlers(hub: EventHub, consoles: ConsoleServer) -> dict[str, StreamingHandl
         "SerialOutput": partial(stream_output, limit=console_limit, hub=hub),
         "OpenConsole": consoles.serve_user,
         "ExportMetrics": send_metrics,
+        "DownloadBackupFile": send_attachment,
+        "RelayBackupFiles": send_attachment,
     }
 
 

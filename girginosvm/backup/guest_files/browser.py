@@ -139,7 +139,9 @@ class Browser:
         links = [name for name in page if stat.S_ISLNK(statuses[name].mode)]
         targets = dict(zip(links, self._guestfs.texts("readlinklist", directory, links), strict=True)) if links else {}
         entries = tuple(_entry(name, statuses[name], targets.get(name, b"")) for name in page)
-        return guest_files.Listing(path=escape_name(directory), entries=entries, has_more=start + len(page) < len(names))
+        return guest_files.Listing(
+            path=escape_name(directory), entries=entries, has_more=start + len(page) < len(names)
+        )
 
     def _names_in(self, directory: bytes) -> list[bytes]:
         if self._listed is None or self._listed[0] != directory:

@@ -137,7 +137,7 @@ class Guestfs:
         self._receive("tar_out_opts", directory, write, *_NUMERIC_OWNERS_XATTRS_SELINUX_ACLS)
 
     def _receive(self, name: str, path: bytes, write: Write, *options: int) -> None:
-        """Call a function that writes to a file, which is a pipe. An error of ``write`` ends the call, and is raised."""
+        """Call a function that writes to a file, which is a pipe. An error of ``write`` ends it, and is raised."""
         reading, writing = os.pipe()
 
         def pass_on() -> None:

@@ -25,6 +25,7 @@ from girginosvm.core.errors import Problem
 
 STALE_S: Final = 30 * 60  # as in restic
 WAIT_S: Final = STALE_S + 60  # outlasts the lock of a host that has failed
+GIVE_WAY_S: Final = 15  # a backup that is open for its files is closed in this time when a prune is due
 RENEW_S: Final = 5 * 60
 VALID_S: Final = 20 * 60  # the holder gives up earlier than others do, because their clocks differ
 _RETRY_S: Final = 2.0

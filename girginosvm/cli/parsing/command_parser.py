@@ -139,6 +139,9 @@ def build_parser(
     if accepts_filter(command):
         filter_help = "instead of names: all VMs that `vm list --filter` shows with it"
         option_group.add_argument("--filter", dest="_filter", action=JoinWithCommas, metavar="FILTER", help=filter_help)
+    if writes_file(command):
+        output_help = "download PATH to this new file, a directory as a tar file; - is standard output"
+        option_group.add_argument("--output", dest="_output", metavar="FILE", help=output_help)
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
@@ -184,6 +187,11 @@ def accepts_several(command: CliCommand) -> bool:
     return f"{{{name}}}" in command["path"] and not any(is_secret(field) for field in command["fields"])
 
 
+def writes_file(command: CliCommand) -> bool:
+    """Return whether `--output` names a file for this command, instead of a format."""
+    return command["name"] == "vm backup files"
+
+
 def accepts_filter(command: CliCommand) -> bool:
     """Return whether the command can be given a filter for VMs instead of their names."""
     return accepts_several(command) and command["positionals"] == ["vm"] and bool(command["fields"][0].get("ref"))
@@ -203,7 +211,8 @@ def _add_global_options(parser: argparse.ArgumentParser, command: CliCommand) ->
             group.add_argument(*flags, dest=dest, **settings)
     group.add_argument("-h", "--help", action="help", help="show this help")
     hidden: dict[str, Any] = {"dest": "_format", "help": argparse.SUPPRESS}
-    group.add_argument(*_FORMAT_ALIASES, choices=FORMATS, type=fold_case, **hidden)
+    format_aliases = ("-o",) if writes_file(command) else _FORMAT_ALIASES
+    group.add_argument(*format_aliases, choices=FORMATS, type=fold_case, **hidden)
     group.add_argument("--json", action=StoreOnce, nargs=0, const="json", **hidden)
 
 

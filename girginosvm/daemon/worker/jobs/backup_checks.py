@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from girginosvm.backup.restic import errors, program, verification
+from girginosvm.backup.restic import errors, locks, program, verification
 from girginosvm.backup.restic.repository import Repository
 from girginosvm.backup.stores import open_destination
 from girginosvm.core.backup.check_jobs import (
@@ -50,7 +50,7 @@ def repair_repository(job: RepairRepository, progress: ReportProgress) -> tuple[
 def prune_repository(job: PruneRepository, progress: ReportProgress) -> None:
     """See ``PruneRepository``."""
     with _open_store(job.repository) as store:
-        program.prune(store, job.repository.password)
+        program.prune(store, job.repository.password, locks.GIVE_WAY_S)
 
 
 @contextmanager

@@ -60,10 +60,10 @@ def delete_backups(job: DeleteBackups, progress: ReportProgress) -> str:
 def _free_space(destination: Destination, spec: RepositorySpec) -> None:
     store = destination.repository(spec.path)
     if store.list("snapshots"):
-        program.prune(store, spec.password)
+        program.prune(store, spec.password, locks.GIVE_WAY_S)
         return
     if store.list("config"):
-        locks.wait_for_locks(Repository.open(store, spec.password).documents, 0, also_shared=True)
+        locks.wait_for_locks(Repository.open(store, spec.password).documents, locks.GIVE_WAY_S, also_shared=True)
         # The index goes first: after a kill, the next backup must not rely on data that is gone.
         for name in store.list("index"):
             store.delete("index", name)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -18,12 +17,11 @@ from girginosvm.cli.errors import CliError, usage_error
 T = TypeVar("T")
 
 _PAUSE_S: Final = 2.0
-_NOT_UTF8: Final = re.compile("[\udc80-\udcff]")  # how Python keeps such bytes of a command line
 
 
 def run(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry out the command, and return the exit code."""
-    query = {name: _escape(value) for name, value in invocation.parameters.items()}
+    query = invocation.parameters
     if target := invocation.options._output:
         _download(invocation, query, target, client, console)
         return 0
@@ -98,10 +96,6 @@ def _when_open(request: Callable[[], T], console: Console) -> T:
             if error.detail != reason:
                 console.print_message(f"waiting: {(reason := error.detail)}")
         time.sleep(_PAUSE_S)
-
-
-def _escape(value: Any) -> Any:
-    return _NOT_UTF8.sub(lambda match: f"\\x{ord(match[0]) & 0xFF:02x}", value) if isinstance(value, str) else value
 
 
 def _not_written(target: str, reason: str) -> CliError:

@@ -98,7 +98,7 @@ def test_any_name_is_listed_and_read(node: BackupNode, backup: Any) -> None:
         names, cursor = names + [item["name"] for item in page["items"]], page["next"]
     assert names == [escape_name(name) for name in sorted(ODD_NAMES)]
     assert [download(node, backup, f"/odd/{name}")[1] for name in names] == sorted(ODD_NAMES)
-    assert run_files(node, backup, b"/odd/\xff\xfe", "--output", "-").stdout == b"\xff\xfe"
+    assert run_files(node, backup, r"/odd/\xff\xfe", "--output", "-").stdout == b"\xff\xfe"
     assert members(download(node, backup, "/odd")[1]) == {name: name for name in ODD_NAMES}
     assert members(download(node, backup, "-it's $(a)\nb")[1]) == {b"empty": b""}
 

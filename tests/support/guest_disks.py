@@ -49,7 +49,7 @@ def back_up_disks(node: BackupNode, name: str, disks: list[Path]) -> Any:
     return node.call("GET", f"/v1/vm-backups/{backup['id']}")
 
 
-def run_files(node: Node, backup: Mapping[str, Any], *words: str | bytes | Path) -> subprocess.CompletedProcess[bytes]:
+def run_files(node: Node, backup: Mapping[str, Any], *words: str | Path) -> subprocess.CompletedProcess[bytes]:
     """Run `vm backup files` on a node."""
     command = [sys.executable, "-m", "girginosvm", "--root", node.root, "vm", "backup", "files", backup["id"], *words]
     return subprocess.run(command, env=os.environ | {"PYTHONPATH": str(REPO)}, capture_output=True, check=False)

@@ -6,6 +6,7 @@ from typing import Any
 
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.features.backup_destination.commands import RemoveDestination, StoreDestination
+from girginosvm.features.backup_files.reports import RecordFileDownload
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_backup.commands import CancelVmBackup, ProtectVmBackup, RemoveVmBackup, RunVmBackup
@@ -56,6 +57,7 @@ def record_vm_backups(log: LogRecorder) -> None:
     )
     log.run(ReportVmBackup(**run, result=backup))
     record_backup_checks(log, backup.id)
+    log.run(RecordFileDownload(backup=backup.id, filesystem="/dev/sda1", path="/etc/fstab"))
     begin()
     log.run(DestroyVm(vm=vm, purge=True, force=True))
     log.report_vm(vm, "gone", observed_generation=2)

@@ -692,6 +692,7 @@ export default {
   "says.event.vm.backups-verified": "{name} sanal makinesinin {destination} hedefindeki yedekleri doğrulandı; sağlam yedek sayısı: {count}",
   "says.event.vm.backups-repaired": "{name} sanal makinesinin {destination} hedefindeki yedek deposunda hasarlı dosyalar vardı; depo onarıldı",
   "says.event.vm.backup-check-failed": "{name} sanal makinesinin {destination} hedefindeki yedekleri denetlenemedi: {why}",
+  "says.event.vm.backup-file-downloaded": "{name} sanal makinesinin {backup} yedeğinden {path} indirilmeye başlandı",
   "check.policies.vms": "{policy} yedekleme ilkesinde güncel yedeği olmayan sanal makine sayısı: {count}",
   "check.policies.center": "{policy} yedekleme ilkesinde merkezin güncel bir yedeği yok",
   "check.policies.ok": "ilkelerin gecikmiş yedeği yok",

@@ -18,6 +18,7 @@ from girginosvm.cli.parsing.command_parser import (
     global_flags,
     secret_file_flags,
     split_global_options,
+    writes_file,
 )
 
 _COMMANDS: Final = (*COMMANDS, *LOCAL_COMMANDS)
@@ -106,6 +107,8 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
     flags += [(flag, "file with it") for field in command["fields"] for flag in secret_file_flags(field)]
     if command["kind"] == "stream" and command["method"] != "GET":
         flags.append(("--file", "file to send"))
+    if writes_file(command):
+        flags.append(("--output", "file to write"))
     if command["name"] == "event list":
         flags.append(("--follow", "print new events as they come"))
     if command["kind"] == "command":
@@ -127,6 +130,8 @@ def _values(
     flags = {f"--{field['flag']}": field for field in command["fields"]}
     by_name = {field["name"]: field for field in command["fields"]}
     field = flags.get(previous[-1]) if previous else None
+    if previous[-1:] == ["--output"] and writes_file(command):
+        return []
     if previous and previous[-1] in FORMAT_FLAGS:
         return [(form, "") for form in FORMATS]
     if field is None or field["type"] == "bool":

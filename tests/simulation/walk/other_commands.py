@@ -24,6 +24,7 @@ LEFT_OUT = {
     "they concern no VM, and a key that backups need cannot be removed": {
         *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),
     },
+    "it only records a download": {"backup_files"},
     "a backup of the center concerns no VM": {"center_backup"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it follows a restore of the center; see test_restored_center.py": {"cluster_restore", "ReturnSettings"},

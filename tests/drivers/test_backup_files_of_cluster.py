@@ -32,12 +32,15 @@ def make_lvm_disk(directory: Path) -> Path:
     return directory / "lvm.raw"
 
 
-def test_another_node_passes_files_on_and_never_a_part_as_the_whole(tmp_path: Path) -> None:
+def test_another_node_passes_files_on_and_never_a_part_as_the_whole(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "empty").mkdir()
     plain = make_disk(tmp_path / "plain.raw", tmp_path / "empty", label="plain", is_partitioned=True)
     disks = [make_lvm_disk(tmp_path), plain]
-    address = {"GIRGINOSVM_ADDRESS": "127.0.0.1", "GIRGINOSVM_RAFT_PORT": str(free_port())}
-    with BackupNode(tmp_path / "n1", tmp_path / "share", **address) as first, run_nodes(tmp_path) as start:
+    monkeypatch.setenv("GIRGINOSVM_ADDRESS", "127.0.0.1")
+    monkeypatch.setenv("GIRGINOSVM_RAFT_PORT", str(free_port()))
+    with BackupNode(tmp_path / "n1", tmp_path / "share") as first, run_nodes(tmp_path) as start:
         backup = back_up_disks(first.set_up(), "web", disks)
         join(second := start("n2").ready(), first, "n2")
         tokens = {

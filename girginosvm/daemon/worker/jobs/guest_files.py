@@ -46,7 +46,7 @@ def serve(job: ServeGuestFiles, progress: ReportProgress) -> Iterator[None]:
                 yield from _serve_disks(job, guestfs, disks, Path(scratch))
             except GuestfsError as error:
                 detail = phrase("libguestfs has failed: {reason}", reason=reason_of(error))
-                raise HostError("program-failed", detail, hint="libguestfs-test-tool") from None
+                raise HostError("program-failed", detail, hint=phrase("run libguestfs-test-tool on the node")) from None
 
 
 def _serve_disks(job: ServeGuestFiles, guestfs: Guestfs, disks: list[Path], scratch: Path) -> Iterator[None]:

@@ -29,6 +29,7 @@ SINGLE_NODE_FILES = (
     "host_state.py",
     "local_pools.py",
     "monitor.py",
+    "open_backups.py",
     "readiness.py",
     "reconciler.py",
     "outcome.py",

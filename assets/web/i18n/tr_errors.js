@@ -1084,6 +1084,7 @@ export default {
   "it has too many entries for a list; download it instead": "listelenemeyecek kadar çok öğe içeriyor; bunun yerine indirin",
   "cannot read {path} in the backup: {reason}": "yedekteki {path} okunamıyor: {reason}",
   "libguestfs has failed: {reason}": "libguestfs başarısız oldu: {reason}",
+  "run libguestfs-test-tool on the node": "düğümde libguestfs-test-tool komutunu çalıştırın",
   "backup {backup} is being opened": "{backup} yedeği açılıyor",
   "another request is reading backup {backup}": "{backup} yedeğini başka bir istek okuyor",
   "node {name} has {count} other backups open": "{name} düğümünde {count} başka yedek açık",

@@ -37,19 +37,23 @@ async def send_attachment(
         )
         response.content_length = attachment.size_bytes
         await response.prepare(request)
-        if request.method != "HEAD":
-            await _send_body(request, response, attachment)
+        is_complete = request.method == "HEAD" or await _send_body(response, attachment)
+        if not is_complete and request.transport is not None:
+            request.transport.abort()
     finally:
         await attachment.close()
     return response
 
 
-async def _send_body(request: web.Request, response: web.StreamResponse, attachment: Attachment) -> None:
+async def _send_body(response: web.StreamResponse, attachment: Attachment) -> bool:
+    """Return whether all of it was sent."""
+    sent_bytes = 0
     try:
         async with asyncio.timeout(_STALL_S) as limit:
             async for chunk in attachment.chunks:
                 await response.write(chunk)
+                sent_bytes += len(chunk)
                 limit.reschedule(asyncio.get_running_loop().time() + _STALL_S)
     except (Problem, OSError):
-        if request.transport is not None:
-            request.transport.abort()
+        return False
+    return attachment.size_bytes in (None, sent_bytes)

@@ -53,7 +53,7 @@ class DownloadBackupFile(StreamingRequest, frozen=True, kw_only=True):
     media_type: ClassVar[str] = "application/octet-stream"
 
     backup: BackupRef
-    path: GuestPath
+    path: GuestPath = "/"
     filesystem: Filesystem = ""
 
 

@@ -86,5 +86,6 @@ def test_nothing_remains_after_a_kill(host: SystemdHost, victim: str) -> None:
 
 @pytest.mark.soak
 def test_libguestfs_runs_in_a_worker(host: SystemdHost) -> None:
-    script = "LIBGUESTFS_BACKEND=direct guestfish -N /srv/disk=fs:ext4:16M -m /dev/sda1 write /a hello : cat /a"
+    settings = "LIBGUESTFS_BACKEND=direct LIBGUESTFS_BACKEND_SETTINGS=force_tcg"  # it hangs with a KVM that is broken
+    script = f"{settings} guestfish -N /srv/disk=fs:ext4:16M -m /dev/sda1 write /a hello : cat /a"
     assert host.run(*RUN_JOB, script, timeout=280).stdout.strip() == "hello"

@@ -145,6 +145,8 @@ def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
     for action in actions:
         if action.permission.startswith("self."):  # neither root nor a token has sessions
             continue
+        if action.permission.endswith(".report"):  # only nodes may ask
+            continue
         if action.public:  # an unknown ticket is a wrong credential
             continue
         path = re.sub(r"\{\w+\}", "ghost", action.path)

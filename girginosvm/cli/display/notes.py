@@ -54,8 +54,13 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
     if result["state"] != "unconfirmed":
         return []
     join = "Let each absent host join with its VMs; girginosvm membership token create shows the command."
+    scan = (
+        "A destination may have newer backups of the missing VMs. Find them before you restore one: "
+        "girginosvm backup scan DESTINATION"
+    )
     return [
         *([join] if result["absent_nodes"] else []),
+        *([scan] if result["vms_missing"] else []),
         "Schedules and backup policies are paused. Check the lists, then: girginosvm cluster restored --confirm",
     ]
 

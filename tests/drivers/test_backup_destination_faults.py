@@ -104,7 +104,6 @@ def test_backup_fails_at_a_server_that_stays_full_or_away_and_the_next_one_works
         for vm, answer, code in failing:
             wait_until(lambda vm=vm, answer=answer: vm.operation(answer)["state"] != "running", _GIVE_UP_S, code)
             ended = vm.operation(answer)
-            print(ended)
             assert (ended["state"], ended["problem"]["code"]) == ("failed", code), ended
             assert f"destination {vm.name}" in ended["problem"]["detail"]
 

@@ -24,6 +24,7 @@ SINGLE_NODE_FILES = (
     "local_files.py",
     "examine_adopted.py",
     "file_users.py",
+    "firmware.py",
     "evacuation_reconciler.py",
     "handlers.py",
     "host_state.py",

@@ -41,7 +41,8 @@ MANIFEST: Final = Feature(
             join=Copy(),
             move=Keep(),
         ),
-        Holding("restore_replication", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
+        # If the former standby node is gone, another one is chosen.
+        Holding("restore_replication", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

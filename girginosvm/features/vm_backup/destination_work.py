@@ -19,8 +19,9 @@ from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
 _SCAN: Final = "scan "
+# The plus sign keeps SQLite from searching all backups at the destination.
 _DELETIONS_SQL: Final = (
-    "SELECT * FROM vm_backup WHERE deleter = ? AND deleter <> '' AND destination = ? ORDER BY repository, id LIMIT 100"
+    "SELECT * FROM vm_backup WHERE deleter = ? AND deleter <> '' AND +destination = ? ORDER BY repository, id LIMIT 100"
 )
 
 

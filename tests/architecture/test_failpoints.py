@@ -116,6 +116,7 @@ REASONS = {
     "self._admission_handler.create_token": "its steps are listed here themselves",
     "prepare_import": "its steps are listed here themselves; the next start repeats it",
     "cleanup": "a driver method, which has failpoints",
+    "exports.observe": "a driver method, which has failpoints",
     "context.host.volumes.observe": "a driver method, which has failpoints",
     "context.host.domains.observe": "a driver method, which has failpoints",
     "self._gate.wait_until_idle": IN_PROCESS,

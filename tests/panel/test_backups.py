@@ -6,11 +6,15 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote_plus, urlsplit
 
+import msgspec
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
+from girginosvm.core.backup.guest_files import GuestFilesystem
 from girginosvm.features.backup_destination import validation
+from girginosvm.features.backup_files.responses import BackupFile, BackupFiles
 from tests.integration.test_vm_backups import BackupNode
 from tests.panel.test_three_nodes import PASSWORD, go
 from tests.support import center_archives
@@ -144,6 +148,29 @@ def test_node_applies_the_filter_of_a_long_list(open_panel: Any, node: BackupNod
         with page.expect_response(re.compile("/v1/vm-backups.*filter")) as answer:
             press(page, view)
         assert answer.value.json()["items"] == []
+
+
+def test_file_is_found_and_downloaded(open_panel: Any, node: BackupNode) -> None:
+    """A fake host has no file systems, so the test gives the answers about them."""
+    backup = node.call("GET", "/v1/vm-backups?vm=web")["items"][0]
+    facts: Any = {"size_bytes": 7, "modified_at": backup["taken_at"], "mode": "0644", "uid": 0, "gid": 0, "target": ""}
+    disk = GuestFilesystem(name="/dev/sda1", type="ext4", label="", size_bytes=2**30, mount_point="/")
+    lists = [
+        BackupFiles(path="", filesystems=(disk,), items=[], next=""),
+        BackupFiles(path="/", filesystems=(), items=[BackupFile(name="a&b", kind="directory", **facts)], next=""),
+        BackupFiles(path="/a&b", filesystems=(), items=[BackupFile(name=MARKUP, kind="file", **facts)], next=""),
+    ]
+    answers = [{"status": 503, "json": {"code": "backup-opening"}}, *({"json": msgspec.to_builtins(x)} for x in lists)]
+    page = open_panel(f"#/backups/{backup['id']}", "operator")
+    page.route("**/files?*", lambda route: route.fulfill(**answers.pop(0)))
+    page.route("**/files/content?*", lambda route: route.fulfill(body=unquote_plus(urlsplit(route.request.url).query)))
+    choose(page.locator(".detail"), "Files…")
+    press(page, "/dev/sda1")
+    press(page, "a&b/")
+    with page.expect_download() as download:
+        press(page, f"Download {MARKUP}")
+    assert Path(download.value.path()).read_text() == f"filesystem=/dev/sda1&path=/a&b/{MARKUP}"
+    assert check(page, "backup-files") == []
 
 
 def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) -> None:

@@ -5,6 +5,7 @@ import { get, send } from "../../http.js";
 import { dateTime, t, translateMessage } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { backupDialog, moreMenu, named, withDestinations } from "./backup_dialog.js";
+import { browseFiles } from "./backup_files.js";
 
 const path = (backup, verb) => `/v1/vm-backups/${encodeURIComponent(backup.id)}/${verb}`;
 const wordsOf = (backup) => ({ name: backup.vm_name, time: dateTime(backup.taken_at), place: backup.destination });
@@ -95,6 +96,7 @@ export function backupButtons(backup) {
   return [
     isIntact && changeButton(t("backup-restore"), "vm.restore", () => restoreAsNew(backup), label),
     ...moreMenu(label, [
+      isIntact && ["backup-files", "vmbackup.files", () => browseFiles(backup)],
       ["backup-verify", "vmbackup.verify", () => verify(backup)],
       [backup.protected ? "backup-unprotect" : "backup-protect", "vmbackup.protect", () => protect(backup)],
       isIntact && backup.vm_exists && ["backup-replace", "vm.restore", () => restoreInPlace(backup), true],

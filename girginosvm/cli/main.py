@@ -173,10 +173,10 @@ class CommandLine:
             from girginosvm.cli import backup_files  # rarely needed
 
             return backup_files.run(invocation, client, self._console)
-        if command["name"] == "ha screenshot" and invocation.is_table:
+        if command["name"] in ("ha screenshot", "vm backup screenshot") and invocation.is_table:
             from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
 
-            write_screenshot(remote.fetch(invocation, client, self._console)["png"], self._console)
+            write_screenshot(remote.fetch(invocation, client, self._console)["png"], self._console, command["name"])
             return 0
         if command["name"] == "cluster restored" and not invocation.values.get("confirm"):
             self._console.print_result(client.get(invocation.path, {"limit": _MAX_RESTORED_VMS}).value, invocation)

@@ -92,6 +92,9 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if operation and response.status == 202 and not options._no_wait:
         ended = _wait_for_operation(client, operation, ended, options._timeout, console)
         value = {**with_names(value, ended), "state": ended["state"]}
+        if command["name"] == "vm backup verify" and invocation.values.get("boot"):
+            backup = client.get(f"/v1/vm-backups/{value['backup']}").value
+            value |= {"name": backup["vm_name"], "restore_test": backup["restore_test"]}
     elif operation and options._no_wait:
         value = _describe_operation(client, operation, value)
     if command["name"] == "vm migrate" and isinstance(value, dict) and value.get("node"):

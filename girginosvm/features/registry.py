@@ -59,6 +59,7 @@ FEATURES: Final = (
     "center_backup",
     "backup_check",
     "backup_policy",
+    "restore_test",
     "backup_files",
 )
 

@@ -23,6 +23,11 @@ def result_notes(command: str, result: Any) -> list[str]:
         return _restore_notes(result)
     if command.startswith("backup destination ") and "nodes" in result:
         return _destination_notes(result)
+    if command == "vm backup verify" and result.get("restore_test") == "unconfirmed":
+        return [
+            "The backup was restored and started, but no guest agent confirms that it has booted. Look at its screen: "
+            f"girginosvm vm backup screenshot {result['backup']} > boot.png"
+        ]
     if command == "backup key rotate":
         return ["New backups use the new key. Keep the older one too. Now save the new one: girginosvm backup key show"]
     if command == "backup key show" and not result.get("confirmed"):

@@ -1,4 +1,4 @@
-"""Writes the image of `ha screenshot`."""
+"""Writes the image of `ha screenshot` and `vm backup screenshot`."""
 
 import base64
 import os
@@ -7,9 +7,10 @@ from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import usage_error
 
 
-def write_screenshot(encoded: str, console: Console) -> None:
+def write_screenshot(encoded: str, console: Console, command: str = "ha screenshot") -> None:
     """Write an image in Base64 to the standard output as a file. Raises CliError if that is a terminal."""
     if console.stdout_is_tty:
-        raise usage_error("a PNG image cannot be shown in a terminal", "girginosvm ha screenshot VM > screen.png")
+        hint = f"girginosvm {command} {'VM' if command == 'ha screenshot' else 'BACKUP'} > screen.png"
+        raise usage_error("a PNG image cannot be shown in a terminal", hint)
     with os.fdopen(console.stdout.fileno(), "wb", closefd=False) as file:
         file.write(base64.b64decode(encoded))

@@ -46,6 +46,7 @@ MESSAGES: Final = {
     "step.check-reading": "reading the backups",
     "step.check-repairing": "repairing the repository",
     "step.check-pruning": "deleting data that no backup needs",
+    "step.restore-test-booting": "waiting for the guest agent of the restored guest",
     "step.target-prepares": "node {node} is preparing disks and network",
     "step.migration-queued": "waiting: node {node} is receiving other VMs",
     "step.copying": "copying disks and memory to {node}",

@@ -30,6 +30,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import load_policy
 from girginosvm.features.restore_pause import is_paused
+from girginosvm.features.restore_test import records as restore_tests
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.user_data import names_over_limit
 from girginosvm.hypervisor import host_stats
@@ -50,6 +51,8 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     vms_missing_since_restore: int | None = None
     vms_with_damaged_backups: tuple[str, ...] = ()
     vms_with_failed_backup_checks: tuple[str, ...] = ()
+    vms_with_failed_restore_tests: tuple[str, ...] = ()
+    vms_with_postponed_restore_tests: tuple[str, ...] = ()
     failed_networks: tuple[facts.Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()
     oversized_firewalls: tuple[tuple[str, int], ...] = ()
@@ -88,6 +91,8 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
             vms_with_damaged_backups=backup_checks.vms_with_damage(reader),
             vms_with_failed_backup_checks=backup_checks.vms_with_failed_checks(reader),
+            vms_with_failed_restore_tests=restore_tests.vms_with_failed_tests(reader),
+            vms_with_postponed_restore_tests=restore_tests.vms_with_postponed_tests(reader),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             networks_without_dns=_networks_without_dns(reader, context),
             oversized_firewalls=oversized_firewalls(reader),

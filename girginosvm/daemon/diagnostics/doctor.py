@@ -159,6 +159,8 @@ class Doctor:
             vms_missing_since_restore=tables.vms_missing_since_restore,
             vms_with_damaged_backups=tables.vms_with_damaged_backups,
             vms_with_failed_backup_checks=tables.vms_with_failed_backup_checks,
+            vms_with_failed_restore_tests=tables.vms_with_failed_restore_tests,
+            vms_with_postponed_restore_tests=tables.vms_with_postponed_restore_tests,
             fast_failover=await fast_failover_facts(self._context),
             failed_networks=tables.failed_networks,
             networks_without_dns=tables.networks_without_dns,

@@ -5,13 +5,16 @@ from typing import Any, Final
 from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup_policy import commands, queries, records, schema, status, steps, windows
+from girginosvm.features.backup_policy import commands, queries, records, restore_tests, schema, status, steps, windows
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.backup_policy.reconciler import BackupPolicyReconciler  # only the agent needs it
+    from girginosvm.features.backup_policy.reconciler import (  # only the agent needs them
+        BackupPolicyReconciler,
+        RestoreTestScheduler,
+    )
 
-    return (BackupPolicyReconciler(context),)
+    return BackupPolicyReconciler(context), RestoreTestScheduler(context)
 
 
 MANIFEST: Final = Feature(
@@ -28,6 +31,7 @@ MANIFEST: Final = Feature(
         steps.CloseBackupWindow,
         steps.AttemptPolicyBackup,
         steps.ApplyRetention,
+        restore_tests.AttemptRestoreTest,
     ),
     schema=schema.CHANGES,
     admin_permissions=("backuppolicy.change",),

@@ -27,6 +27,8 @@ from girginosvm.state.tx import Tx
 MAX_POLICIES: Final = 100
 _MIN_WINDOW_S: Final = 60
 _MAX_WINDOW_S: Final = 7 * 86_400
+_MIN_TEST_INTERVAL_S: Final = 60
+_MAX_TEST_INTERVAL_S: Final = 365 * 86_400
 _DEFAULTS: Final = Settings(
     selection=Selection(),
     cron="0 1 * * *",
@@ -94,6 +96,9 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
     keep_daily: Annotated[_Count | None, field("Keep the newest backup of this many days.")] = None
     keep_weekly: Annotated[_Count | None, field("Keep the newest backup of this many weeks.")] = None
     keep_monthly: Annotated[_Count | None, field("Keep the newest backup of this many months.")] = None
+    restore_test: Annotated[
+        str, field("How often a backup of each VM is booted, from 1m to 365d, or off. At first: 30d.", max_length=40)
+    ] = ""
     enabled: Annotated[bool | None, field("Whether it runs; --no-enabled also cancels its backups of VMs.")] = None
 
     def apply(self, tx: Tx) -> BackupPolicy:
@@ -137,6 +142,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             bandwidth_mib_s=before.bandwidth_mib_s if self.bandwidth_mib_s is None else self.bandwidth_mib_s,
             retention=self._retention(old.settings.retention if old else None),
             enabled=before.enabled if self.enabled is None else self.enabled,
+            restore_test_ms=_restore_test_ms(self.restore_test) if self.restore_test else before.restore_test_ms,
         )
 
     def _selection(self, tx: Tx, selection: Selection) -> Selection:
@@ -185,11 +191,24 @@ def _first_time_ms(tx: Tx, cron: str) -> int:
         raise _unusable_cron(cron, error) from error
 
 
-def _window_ms(text: str) -> int:
+def _seconds(text: str) -> int:
     try:
-        seconds = parse_duration_s(text)
+        return parse_duration_s(text)
     except ValueError:
-        seconds = 0
+        return 0
+
+
+def _restore_test_ms(text: str) -> int:
+    if text.strip().lower() == "off":
+        return 0
+    if not _MIN_TEST_INTERVAL_S <= (seconds := _seconds(text)) <= _MAX_TEST_INTERVAL_S:
+        detail = phrase("{value} is neither off nor a duration from 1m to 365d, such as 30d", value=repr(text))
+        raise _invalid("/restore_test", detail)
+    return 1000 * seconds
+
+
+def _window_ms(text: str) -> int:
+    seconds = _seconds(text)
     if not _MIN_WINDOW_S <= seconds <= _MAX_WINDOW_S:
         raise _invalid(
             "/window", phrase("the window {value} is no duration from 1m to 7d, such as 6h", value=repr(text))

@@ -21,7 +21,8 @@ PolicyRef = Annotated[str, field("Name of the backup policy.", resource="backup-
 
 class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `waiting` for ``next_at``, `running` until ``ends_at``, `disabled`, or `paused` after a restore of the
-    center. ``vms``: the single VMs that it names, as project/name.
+    center. ``vms``: the single VMs that it names, as project/name. ``restore_test``: the time between two
+    restore tests of a VM, or `off`.
     ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty."""
 
     name: str
@@ -39,6 +40,7 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     keep_daily: int
     keep_weekly: int
     keep_monthly: int
+    restore_test: str
     enabled: bool
     next_at: str | None
     ends_at: str | None
@@ -88,6 +90,7 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
         keep_daily=settings.retention.daily,
         keep_weekly=settings.retention.weekly,
         keep_monthly=settings.retention.monthly,
+        restore_test=_format_duration(settings.restore_test_ms // 1000) or "off",
         enabled=settings.enabled,
         next_at=rfc3339(policy.next_ms) if state in ("waiting", "running") else None,
         ends_at=rfc3339(policy.ends_ms) if policy.ends_ms else None,

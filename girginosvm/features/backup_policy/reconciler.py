@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.backup_policy.plan import Step, active_policies, plan_steps
+from girginosvm.features.backup_policy.restore_tests import next_test
 from girginosvm.features.context import NodeContext
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -48,3 +49,24 @@ class BackupPolicyReconciler:
             _POLL_MS if policy.ends_ms or policy.next_ms <= now_ms else policy.next_ms - now_ms for policy in policies
         )
         return plan_steps(reader, policies, self._context.node, now_ms), min(waits_ms, default=None)
+
+
+class RestoreTestScheduler:
+    """Looks each minute for a VM of this node whose restore test is due."""
+
+    name = "restore_test_schedule"
+    watched_tables = ("restore_test_status",)
+    resync_s = 60.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Request at most one test."""
+        context = self._context
+        if context.host_shutdown.has_begun():
+            return None
+        attempt = await context.read(lambda db: next_test(db, context.node, context.log_clock.now_ms(db.log_time_ms)))
+        if attempt is not None:
+            await context.propose(attempt)
+        return None

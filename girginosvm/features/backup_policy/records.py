@@ -36,6 +36,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     bandwidth_mib_s: int
     retention: Retention
     enabled: bool
+    restore_test_ms: int = 30 * 86_400_000  # between two restore tests of a VM; 0: none
 
 
 class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_json": "settings"}):

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from girginosvm.features.backup_policy.records import CENTER, Policy, Selection
+from girginosvm.features.restore_test.records import TEMPORARY_VMS
 from girginosvm.state.records import Database
 
 FIRST_PAUSE_MS: Final = 5 * 60_000
@@ -37,8 +38,8 @@ class DueVm(NamedTuple):
 
 
 def selected(selection: Selection) -> Condition:
-    """Return the condition for the selected VMs. Adopted ones cannot be backed up."""
-    usable = Condition("vm.doomed = '' AND NOT vm.adopted")
+    """Return the condition for the selected VMs. Adopted ones cannot be backed up, and temporary ones need not."""
+    usable = Condition(f"vm.doomed = '' AND NOT vm.adopted AND vm.id NOT IN ({TEMPORARY_VMS})")
     if selection.all:
         return usable
     in_list = "IN (SELECT value FROM json_each(?))"

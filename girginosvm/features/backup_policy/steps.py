@@ -35,7 +35,8 @@ NodeId = Annotated[str, field("ID of the reporting node.", max_length=64)]
 Subject = Annotated[str, field("ID of the VM; empty: the center.", max_length=64)]
 
 
-def _active_policy(tx: Tx, name: str, node: str) -> Policy | None:
+def get_active_policy(tx: Tx, name: str, node: str) -> Policy | None:
+    """Return the policy for which a node sends a step, or None if it does not run."""
     require_own_node(tx, node)
     policy = find_policy(tx, name)
     return policy if policy is not None and policy.settings.enabled and not is_paused(tx) else None
@@ -56,7 +57,7 @@ class OpenBackupWindow(Command, frozen=True, kw_only=True):
     node: NodeId
 
     def apply(self, tx: Tx) -> Answer:
-        policy = _active_policy(tx, self.policy, self.node)
+        policy = get_active_policy(tx, self.policy, self.node)
         if policy is None or policy.ends_ms or tx.log_time_ms < policy.next_ms:
             return {"changed": False}
         windows.open_due_window(tx, policy)
@@ -81,7 +82,7 @@ class CloseBackupWindow(Command, frozen=True, kw_only=True):
     missing_vms: Annotated[int, field("Number of VMs that have no backup from it.", ge=0, le=2**31)]
 
     def apply(self, tx: Tx) -> Answer:
-        policy = _active_policy(tx, self.policy, self.node)
+        policy = get_active_policy(tx, self.policy, self.node)
         if policy is None or not policy.ends_ms or policy.opened_ms != self.opened_ms:
             return {"changed": False}
         lacks_center = selection.lacks_center_backup(tx, policy, policy.opened_ms)
@@ -107,7 +108,7 @@ class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
     vm: Subject
 
     def apply(self, tx: Tx) -> Answer:
-        policy = _active_policy(tx, self.policy, self.node)
+        policy = get_active_policy(tx, self.policy, self.node)
         if policy is None or not policy.is_open(tx.log_time_ms) or not self._is_due(tx, policy):
             return {"changed": False}
         earlier = tx.value(
@@ -166,7 +167,7 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
     vm: Subject
 
     def apply(self, tx: Tx) -> Answer:
-        policy = _active_policy(tx, self.policy, self.node)
+        policy = get_active_policy(tx, self.policy, self.node)
         attempt = tx.one(
             "SELECT o.created_at_ms, o.subject_id FROM backup_attempt a JOIN operation o ON o.id = a.operation "
             "WHERE a.policy = ? AND a.vm = ? AND o.state = 'done'",

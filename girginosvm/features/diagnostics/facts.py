@@ -240,6 +240,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     vms_missing_since_restore: int | None = None  # None: no restore of the center waits for its confirmation
     vms_with_damaged_backups: tuple[str, ...] = ()
     vms_with_failed_backup_checks: tuple[str, ...] = ()
+    vms_with_failed_restore_tests: tuple[str, ...] = ()
+    vms_with_postponed_restore_tests: tuple[str, ...] = ()
     failed_networks: tuple[Network, ...] | None = None
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries

@@ -128,6 +128,8 @@ MESSAGES: Final = {
     "failover.unprotected": "these VMs would not be taken over if their host failed: {names}",
     "verification.damaged": "these VMs have damaged backups: {names}",
     "verification.failed": "the last check of the backups of these VMs could not be completed: {names}",
+    "restore-test.failed": "the last restore test of these VMs has failed: {names}",
+    "restore-test.waits": "the restore test of these VMs cannot begin: {names}",
     "probes.off": "fast failover is off, so the VMs of a failed host start only after stale_after",
     "probes.silent": "these nodes answer no probes, which can delay a failover until stale_after: {names}",
     "probes.gap": "node {name} did not answer for {gap_ms} ms in the last 24 hours, so a host counts as failed only "
@@ -230,6 +232,8 @@ ADVICE: Final = {
     "failover.off": "girginosvm ha arm",
     "verification.damaged": "girginosvm vm backup list --filter state=damaged; girginosvm explain backup-damaged",
     "verification.failed": "girginosvm event list has the cause; then: girginosvm vm backup verify BACKUP",
+    "restore-test.failed": "girginosvm event list --filter kind=vm.restore-test-failed",
+    "restore-test.waits": "girginosvm event list --filter kind=vm.restore-test-postponed",
     "probes.off": "if no host is ever cut off for a second: girginosvm ha arm --dead-after 800ms",
     "probes.silent": "open TCP port 49215 between all nodes, also on witnesses",
     "probes.gap": "repair the network, and then: girginosvm ha arm",

@@ -8,10 +8,15 @@ from girginosvm.features.diagnostics.responses import Check
 
 
 def check_verification(facts: Facts) -> list[Check]:
-    """No backup is known to be damaged, and the last check of each repository could be completed."""
+    """No backup is known to be damaged, and the last check of each repository could be completed. No restore test
+    has failed, or cannot begin."""
     checks = []
     if names := ", ".join(facts.vms_with_damaged_backups):
         checks.append(check_result("verification", "warn", "verification.damaged", "verification.damaged", names=names))
     if names := ", ".join(facts.vms_with_failed_backup_checks):
         checks.append(check_result("verification", "warn", "verification.failed", "verification.failed", names=names))
+    if names := ", ".join(facts.vms_with_failed_restore_tests):
+        checks.append(check_result("verification", "warn", "restore-test.failed", "restore-test.failed", names=names))
+    if names := ", ".join(facts.vms_with_postponed_restore_tests):
+        checks.append(check_result("verification", "warn", "restore-test.waits", "restore-test.waits", names=names))
     return checks

@@ -41,7 +41,11 @@ def _path(context: NodeContext, vm: str, generation: int) -> Path:
 
 async def save_screenshot(context: NodeContext, vm: str, generation: int) -> None:
     """Save the screen of a VM. A failure is only logged, since it must not prevent the reset."""
-    path = _path(context, vm, generation)
+    await write_screenshot(context, vm, _path(context, vm, generation))
+
+
+async def write_screenshot(context: NodeContext, vm: str, path: Path) -> None:
+    """Write the screen of a VM to a file, or log why that is not possible."""
     try:
         image = await context.host.guest_probes.screenshot(vm)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -72,7 +76,7 @@ async def show_screenshot(context: NodeContext, request: ShowScreenshot, actor: 
         detail = phrase("there is no screenshot of VM {name}: its probe has never reset it", name=name)
         raise NotFound("screenshot-missing", detail)
     if reset.node != context.node:
-        return await _fetch(context, reset, actor)
+        return await fetch_screenshot(context, reset.node, f"/v1/vms/{reset.vm}/ha/screenshot", actor)
     try:
         image = await asyncio.to_thread(_path(context, reset.vm, reset.generation).read_bytes)
     except FileNotFoundError as error:
@@ -81,13 +85,14 @@ async def show_screenshot(context: NodeContext, request: ShowScreenshot, actor: 
     return Screenshot(rfc3339(reset.at_ms), image)
 
 
-async def _fetch(context: NodeContext, reset: _Reset, actor: Actor) -> Screenshot:
-    request = ForwardedRequest(actor=actor, path=f"/v1/vms/{reset.vm}/ha/screenshot")
+async def fetch_screenshot(context: NodeContext, node: str, path: str, actor: Actor) -> Screenshot:
+    """Ask the node that has a screenshot for it, at this path of the API."""
+    request = ForwardedRequest(actor=actor, path=path)
     try:
-        async with asyncio.timeout(_TIMEOUT_S), context.peers.forward(reset.node, request) as chunks:
+        async with asyncio.timeout(_TIMEOUT_S), context.peers.forward(node, request) as chunks:
             return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=Screenshot)
     except (TimeoutError, Unavailable) as error:
-        name = await context.read(lambda reader: node_name(reader, reset.node))
+        name = await context.read(lambda reader: node_name(reader, node))
         detail = phrase("cannot read the screenshot: node {name}, which has it, is unreachable", name=name)
         hint = phrase("check its host and the network between the nodes: girginosvm node list")
         raise Unavailable("node-unreachable", detail, hint=hint, retry_after_s=5) from error

@@ -21,11 +21,13 @@ from girginosvm.state.sqlite import Row
 _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, b.project, b.cluster,
   d.name AS destination, CASE WHEN deleter <> '' THEN 'deleting' WHEN damage <> '' THEN 'damaged' ELSE 'complete' END
   AS state, taken_at_ms, consistency, size_bytes, read_bytes, sent_bytes, protected, verified_at_ms, damage, policy,
-  vm.id IS NOT NULL AS vm_exists, '' AS operation
+  vm.id IS NOT NULL AS vm_exists, '' AS operation, ifnull(t.result, '') AS restore_test,
+  ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem
 FROM vm_backup b JOIN destination d ON d.id = b.destination LEFT JOIN vm ON vm.id = b.vm
+  LEFT JOIN restore_test t ON t.backup = b.id
 UNION ALL SELECT r.id, r.created_index, r.vm, vm.name, vm.project, '', d.name, iif(attempts, 'running', 'waiting'),
   iif(attempts, started_at_ms, o.created_at_ms), '', (SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm),
-  0, 0, 0, 0, '', policy, 1, r.operation
+  0, 0, 0, 0, '', policy, 1, r.operation, '', 0, ''
 FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = r.vm
   JOIN operation o ON o.id = r.operation"""
 _SAME_NAMES: Final = ("id", "vm", "vm_name", "project", "cluster", "destination", "state", "consistency", "policy")
@@ -33,6 +35,8 @@ _COLUMNS: Final = {
     **{name: name for name in (*_SAME_NAMES, "size_bytes", "read_bytes", "sent_bytes", "protected", "vm_exists")},
     "taken_at": "taken_at_ms",
     "verified_at": "verified_at_ms",
+    "restore_test": "restore_test",
+    "restore_tested_at": "restore_tested_at_ms",
 }
 
 
@@ -40,7 +44,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `waiting` or `running` with an ``operation``, `complete`, `damaged` with a ``damage``, or `deleting`.
     ``taken_at``: the moment whose data it has. ``size_bytes``: the size of the disks. ``read_bytes`` and
     ``sent_bytes``: what was read from them and sent to the destination; 0 if a scan has found the backup. ``policy``:
-    empty if no backup policy has made it."""
+    empty if no backup policy has made it. ``restore_test``: empty, `passed`, `unconfirmed` if the guest has run
+    without a guest agent, or `failed` with a ``restore_test_problem``."""
 
     id: str
     vm: str
@@ -58,6 +63,9 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     protected: bool
     verified_at: str | None
     damage: str
+    restore_test: str
+    restore_tested_at: str | None
+    restore_test_problem: str
     policy: str
     operation: str
 
@@ -90,6 +98,7 @@ def _to_response(row: Row) -> VmBackup:
     times = {
         "taken_at": rfc3339(row["taken_at_ms"]),
         "verified_at": rfc3339(row["verified_at_ms"]) if row["verified_at_ms"] else None,
+        "restore_tested_at": rfc3339(row["restore_tested_at_ms"]) if row["restore_tested_at_ms"] else None,
     }
     return msgspec.convert(row | times, VmBackup, strict=False)
 

@@ -104,7 +104,7 @@ def test_temporary_vm_has_the_data_and_no_network_and_ends_with_a_cancellation(n
     wait_for_boot(node, answer)
     assert_has(node, vm, CONTENT, "saved")
     assert (power_of(node, vm), node.host_state()["domains"][vm]["live"].get("nics", [])) == ("running", [])
-    assert node.call("POST", f"/v1/vms/{vm}/nics", {"network": "default"})["code"] == "vm-busy"
+    assert node.request("POST", f"/v1/vms/{vm}/nics", {"network": "default"})[1]["code"] == "vm-busy"
     assert verify(node, backup)["code"] == "backup-in-use"
     assert node.call("DELETE", f"/v1/vm-backups/{backup['id']}")["code"] == "backup-in-use"
     node.call("POST", f"/v1/operations/{answer['operation']}/cancel", {})

@@ -6,6 +6,7 @@ from girginosvm.features.backup_policy.commands import RemoveBackupPolicy, RunBa
 from girginosvm.features.vm.commands import DestroyVm
 from tests.support.log_recorder import LogRecorder
 from tests.support.policy_cluster import MINUTE_MS, PolicyCluster
+from tests.support.recorded_restore_tests import record_restore_tests
 from tests.support.recorded_vm_changes import settle
 
 
@@ -20,6 +21,7 @@ def record_backup_policies(log: LogRecorder) -> None:
     cluster.wait_for_window()
     cluster.wait(MINUTE_MS)
     cluster.send_steps()
+    record_restore_tests(cluster)
     cluster.set(enabled=False)
     log.expect_refusal("backup-policy-paused", RunBackupPolicy(policy="nightly"))
     log.run(RemoveBackupPolicy(policy="nightly"))

@@ -643,6 +643,7 @@ export default {
   "op.vm.destroy": "Delete {name}",
   "op.vm.migrate": "Move {name}",
   "op.vm.backup-verify": "Verify the backups of {name}",
+  "op.vm.restore-test": "Restore test in {name}",
   "op.vm.move-disks": "Move the disks of {name}",
   "op.vm.replicate": "Replicate {name}",
   "op.vm.unreplicate": "End the replication of {name}",

@@ -643,6 +643,7 @@ export default {
   "op.vm.destroy": "Silme: {name}",
   "op.vm.migrate": "{name}: başka düğüme taşıma",
   "op.vm.backup-verify": "{name}: yedekleri doğrulama",
+  "op.vm.restore-test": "Geri yükleme testi: {name}",
   "op.vm.move-disks": "{name}: diskleri taşıma",
   "op.vm.replicate": "{name}: diskleri ikinci düğüme kopyalama",
   "op.vm.unreplicate": "{name}: disk kopyasını kaldırma",

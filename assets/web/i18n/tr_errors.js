@@ -563,6 +563,13 @@ export default {
   "cannot read the screenshot: node {name}, which has it, is unreachable": "ekran görüntüsü okunamıyor: görüntünün bulunduğu {name} düğümüne erişilemiyor",
   "there is no screenshot of VM {name}: its node could not save one": "{name} sanal makinesinin ekran görüntüsü yok: düğümü görüntüyü kaydedemedi",
   "there is no screenshot of VM {name}: its probe has never reset it": "{name} sanal makinesinin ekran görüntüsü yok: yoklama onu hiç sıfırlamadı",
+  "there is no screenshot of backup {backup}": "{backup} yedeğinin ekran görüntüsü yok",
+  "a restore test of backup {backup} has not ended": "{backup} yedeğinin geri yükleme testi henüz bitmedi",
+  "the guest agent has not answered within {seconds} seconds": "konuk aracısı {seconds} saniye içinde yanıt vermedi",
+  "the guest has stopped while it was booting": "konuk açılırken durdu",
+  "cancelled because the host is shutting down": "sunucu kapandığı için iptal edildi",
+  "--boot-timeout has no effect without --boot": "--boot olmadan --boot-timeout etkisizdir",
+  "{value} is neither off nor a duration from 1m to 365d, such as 30d": "{value} geçersiz: off ya da 1m ile 365d arasında bir süre (örneğin 30d) olmalı",
   "{probe} is not a valid probe: use tcp:PORT with a port from 1 to 65535, agent or off": "{probe} geçerli bir yoklama değil: 1 ile 65535 arasında bir portla tcp:PORT, agent ya da off kullanın",
   "cannot read the load: node {name}, which measures it, is unreachable": "yük okunamıyor: ölçümü yapan {name} düğümüne erişilemiyor",
   // features/migration

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from girginosvm.features.storage.commands import ReportPool
 
 from girginosvm.core.errors import Problem
 from girginosvm.features.backup_policy.records import get_policy
@@ -11,6 +10,7 @@ from girginosvm.features.backup_policy.restore_tests import AttemptRestoreTest, 
 from girginosvm.features.backup_policy.selection import count_vms, selected
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.restore_test.records import vms_with_failed_tests, vms_with_postponed_tests
+from girginosvm.features.storage.commands import ReportPool
 from tests.support.feature_engine import NODE
 from tests.support.policy_cluster import DAY_MS, HOUR_MS, PolicyCluster
 from tests.support.recorded_restore_tests import end_test, send_test

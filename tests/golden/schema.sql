@@ -570,6 +570,15 @@ CREATE TABLE restore_note (
   kind TEXT NOT NULL, name TEXT NOT NULL, node_name TEXT NOT NULL, PRIMARY KEY (kind, name, node_name)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE restore_replication (vm TEXT PRIMARY KEY, standby TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE restore_test (
+  backup TEXT PRIMARY KEY, node TEXT NOT NULL, temporary_vm TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  result TEXT NOT NULL, problem TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE restore_test_status (
+  vm TEXT NOT NULL, destination TEXT NOT NULL, vm_name TEXT NOT NULL, attempted_ms INTEGER NOT NULL,
+  is_postponed INTEGER NOT NULL, tested_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT '',
+  PRIMARY KEY (vm, destination)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
@@ -724,6 +733,11 @@ CREATE TRIGGER repository_emptied AFTER DELETE ON vm_backup BEGIN
   DELETE FROM repository_schedule WHERE destination = old.destination AND repository = old.repository
   AND NOT EXISTS (SELECT 1 FROM vm_backup b
     WHERE b.destination = old.destination AND b.repository = old.repository AND place IN ('', b.node));
+END;
+CREATE TRIGGER tested_backup_deleted AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM restore_test WHERE backup = old.id;
+  DELETE FROM restore_test_status WHERE vm = old.vm AND destination = old.destination
+  AND NOT EXISTS (SELECT 1 FROM vm_backup b WHERE b.vm = old.vm AND +b.destination = old.destination);
 END;
 CREATE TABLE vm_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, vm_name TEXT NOT NULL, project TEXT NOT NULL,

@@ -98,6 +98,7 @@ const LISTS_BY_TABLE = {
   destination: ["backups"],
   vm_backup: ["backups", "backupStatus", "restored"],
   backup_run: ["backups", "backupStatus"],
+  restore_test: ["backups"],
   backup_policy: ["backupStatus"],
   backup_key: ["recoveryKeys"],
   center_backup: [],

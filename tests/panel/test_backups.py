@@ -173,6 +173,16 @@ def test_file_is_found_and_downloaded(open_panel: Any, node: BackupNode) -> None
     assert check(page, "backup-files") == []
 
 
+def test_restore_test_shows_its_result(open_panel: Any, node: BackupNode) -> None:
+    backup = node.call("GET", "/v1/vm-backups?vm=web")["items"][0]
+    page = open_panel(f"#/backups/{backup['id']}", "operator")
+    choose(page.locator(".detail"), "Test restore…")
+    submit(page)
+    expect(page.locator(".facts")).to_contain_text("restore test passed")
+    choose(page.locator(".detail"), "Verify…")
+    expect(page.locator("dialog pre").first).to_have_text(f"girginosvm vm backup verify {backup['id']}")
+
+
 def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) -> None:
     vm = "vm-00003"
     transfer = {"done_bytes": 2**30, "total_bytes": 2**32, "rate_bytes_s": 50 * 2**20, "remaining_s": 61}

@@ -15,6 +15,7 @@ const CANCELLABLE = new Set([
   "vm.backup",
   "vm.backup-verify",
   "vm.restore",
+  "vm.restore-test",
   "vm.migrate",
   "vm.move-disks",
   "vm.replicate",

@@ -13,7 +13,7 @@ const RULES = ["last", "daily", "weekly", "monthly"];
 const FIELDS_BY_GROUP = {
   what: ["destination"],
   selection: ["all_vms", ...SELECTORS, "center"],
-  window: ["cron", "window", "bandwidth_mib_s", "enabled"],
+  window: ["cron", "window", "bandwidth_mib_s", "restore_test", "enabled"],
   retention: RULES.map((rule) => `keep_${rule}`),
 };
 const NEW_POLICY = {
@@ -28,6 +28,7 @@ const EMPTY_POLICY = {
   ...Object.fromEntries(SELECTORS.map((name) => [name, []])),
   ...Object.fromEntries(FIELDS_BY_GROUP.retention.map((name) => [name, 0])),
   bandwidth_mib_s: 0,
+  restore_test: "30d",
   enabled: true,
 };
 
@@ -130,6 +131,7 @@ function policyLine(policy) {
         t("policy.window", { window: policy.window }),
         policy.bandwidth_mib_s && `${number(policy.bandwidth_mib_s)} MiB/s`,
         retentionText(policy),
+        policy.restore_test !== "off" && t("policy.restore-test", { interval: policy.restore_test }),
       ),
       next && detail(next()),
       lastWindow(policy),

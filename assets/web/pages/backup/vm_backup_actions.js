@@ -78,7 +78,13 @@ const restoreInPlace = (backup) =>
     },
   });
 
-const verify = (backup) => dialogFor(backup, "VerifyVmBackup", "backup-verify");
+const verify = (backup) => dialogFor(backup, "VerifyVmBackup", "backup-verify", { formOptions: { only: [] } });
+
+const testRestore = (backup) =>
+  dialogFor(backup, "VerifyVmBackup", "backup-test", {
+    fixed: { boot: true },
+    formOptions: { overrides: { boot_timeout_s: named("boot-timeout", { "x-unit": "s" }) } },
+  });
 
 const protect = (backup) =>
   send("POST", path(backup, "protect"), { off: backup.protected }).then(
@@ -98,6 +104,7 @@ export function backupButtons(backup) {
     ...moreMenu(label, [
       isIntact && ["backup-files", "vmbackup.files", () => browseFiles(backup)],
       ["backup-verify", "vmbackup.verify", () => verify(backup)],
+      isIntact && ["backup-test", "vmbackup.verify", () => testRestore(backup)],
       [backup.protected ? "backup-unprotect" : "backup-protect", "vmbackup.protect", () => protect(backup)],
       isIntact && backup.vm_exists && ["backup-replace", "vm.restore", () => restoreInPlace(backup), true],
       !backup.protected && ["delete", "vmbackup.delete", () => remove(backup), true],

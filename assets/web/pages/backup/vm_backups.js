@@ -47,6 +47,11 @@ function newestMatches(kind) {
   };
 }
 
+function restoreTestFact({ restore_test: result, restore_tested_at: testedAt, restore_test_problem: problem }) {
+  const text = h("span", { class: result === "failed" ? "bad" : null }, t(`backup.test.${result}`));
+  return fact(t("backup.restore-test"), [text, problem && h("span", { lang: "en" }, `: ${problem}`)], time(testedAt));
+}
+
 function backupDetails(backup) {
   const vmLink = h("a", { class: "link", href: to("machines", backup.vm, "backups") }, backup.vm_name);
   const verified = backup.verified_at ? dateTime(backup.verified_at) : t("backup.unverified");
@@ -67,6 +72,7 @@ function backupDetails(backup) {
       fact(t("backup.read"), backup.read_bytes ? bytes(backup.read_bytes) : ""),
       fact(t("backup.sent"), backup.sent_bytes ? bytes(backup.sent_bytes) : ""),
       fact(t("backup.verification"), backup.operation ? "" : verified),
+      backup.restore_test && restoreTestFact(backup),
       fact(t("col.protection"), backup.protected ? t("backup.protected.say") : ""),
       fact(t("fact.id"), h("span", { class: "mono" }, backup.id)),
     ),

@@ -28,6 +28,8 @@ const backupLine = (backup) =>
         backup.policy && t("backup.by-policy", { name: backup.policy }),
         backup.verified_at ? t("backup.verified", { time: dateTime(backup.verified_at) }) : t("backup.unverified"),
       ),
+      backup.restore_test &&
+        h("p", { class: backup.restore_test === "failed" ? "bad" : "muted" }, t(`backup.test.${backup.restore_test}`)),
       backup.damage && h("p", { class: "bad", lang: "en" }, backup.damage),
     ],
     backupButtons(backup),
@@ -41,7 +43,7 @@ export function backupsTab(id, currentVm) {
   );
   const list = loadedList({
     path: `/v1/vms/${encodeURIComponent(id)}/backups?limit=${MAX_BACKUPS}`,
-    tables: ["vm_backup", "backup_run", "destination"],
+    tables: ["vm_backup", "backup_run", "restore_test", "destination"],
     title: t("tab.backups"),
     lines(backups) {
       subjects = [id, ...backups.map((backup) => backup.id)];

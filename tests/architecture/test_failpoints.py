@@ -36,7 +36,7 @@ INSTALLS = "daemon/installation: changes only a new host, where the next install
 ASKS_SYSTEMD = "asks systemd, and changes nothing"
 ENDS_GUESTS = "daemon/guest_shutdown.py: nothing continues it; the host goes off, or the agent starts the guests again"
 REASONS = {
-    "_serve_disks": "removes a socket, which the next worker would remove as well",
+    "address.unlink": "removes the socket of an open backup, which the next worker would remove as well",
     "has_quorum": "asks the raft process for the newest index, and changes nothing",
     "self._changes.get": IN_PROCESS,
     "self._applied_index.advance": IN_PROCESS,

@@ -27,15 +27,25 @@ async def install_files(work: TaskContext, vm: DesiredVm, files: Mapping[str, by
     await work.node.host.firmware.write_files(vm.id, {name: files[name] for name in FIRMWARE_FILES if name in files})
 
 
+async def keep_files_of_deleted_vm(work: TaskContext) -> None:
+    """Copy what the deletion of a VM with this ID has left here for its retained disks. It is never deleted.
+
+    Those disks may outlast the restored VM, whose deletion takes all other files under its ID.
+    """
+    vm, states = work.vm, work.node.host.firmware
+    directory = work.node.settings.path("retained-firmware", vm.id, f"before-restore-{work.index}")
+    await work.steps.run(vm, plans.Define("it returns from a backup"))
+    if not directory.exists() and (files := await states.read_files(vm.id)):
+        await _store_files(directory, files)
+    if vm.firmware != Firmware.UEFI:  # the deleted VM may have had UEFI, and ``read_files`` then leaves its file out
+        await states.set_variables_aside(vm.id, directory, generation=vm.generation)
+
+
 async def keep_old_files(work: TaskContext) -> None:
     """Copy the files of a stopped VM, unless an earlier attempt has done that and may have replaced them since."""
     directory = _kept_directory(work)
     if not directory.exists():
-        files = await work.node.host.firmware.read_files(work.vm.id)
-        try:
-            await asyncio.to_thread(_store, directory, files)
-        except OSError as error:
-            raise disk_error("uefi-variables-unusable", str(directory), error) from error
+        await _store_files(directory, await work.node.host.firmware.read_files(work.vm.id))
 
 
 async def put_old_files_back(work: TaskContext) -> None:
@@ -56,6 +66,13 @@ def _partial(directory: Path) -> Path:
     partial = directory.with_name(f".{directory.name}")
     shutil.rmtree(partial, ignore_errors=True)
     return partial
+
+
+async def _store_files(directory: Path, files: Mapping[str, bytes]) -> None:
+    try:
+        await asyncio.to_thread(_store, directory, files)
+    except OSError as error:
+        raise disk_error("uefi-variables-unusable", str(directory), error) from error
 
 
 def _store(directory: Path, files: Mapping[str, bytes]) -> None:

@@ -38,7 +38,17 @@ async def _restore_new_vm(work: TaskContext, task: NewVmTask) -> None:
         files = await _write_disks(work, task)
     await work.reload()
     if firmware.has_firmware_state(work.vm):
-        await firmware.install_files(work, work.vm, files or await _read_backup(work, task, ()))
+        files = files or await _read_backup(work, task, ())
+    work.commit()
+    await _set_up_firmware(work, task, files or {})
+
+
+async def _set_up_firmware(work: TaskContext, task: RestoreTask, files: dict[str, bytes]) -> None:
+    backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
+    if backup.vm == work.vm.id:
+        await firmware.keep_files_of_deleted_vm(work)
+    if firmware.has_firmware_state(work.vm):
+        await firmware.install_files(work, work.vm, files)
 
 
 async def _restore_in_place(work: TaskContext, task: InPlaceTask) -> None:

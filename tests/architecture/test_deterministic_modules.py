@@ -36,6 +36,7 @@ SINGLE_NODE_FILES = (
     "outcome.py",
     "reporting.py",
     "scratch.py",
+    "screenshots.py",
     "snapshot_transfer.py",
     "source.py",
     "stages.py",

@@ -111,6 +111,7 @@ MESSAGE_SOURCES = (
     "features/disk_change/handlers.py",
     "features/liveness/service.py",
     "features/backup_check/reports.py",
+    "features/restore_test/handlers.py",
     "features/vm_backup/reports.py",
     "features/vm_backup/service.py",
     "features/vm_restore/handlers.py",

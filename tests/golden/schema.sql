@@ -571,7 +571,7 @@ CREATE TABLE restore_note (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE restore_replication (vm TEXT PRIMARY KEY, standby TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE restore_test (
-  backup TEXT PRIMARY KEY, node TEXT NOT NULL, temporary_vm TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  backup TEXT PRIMARY KEY, node TEXT NOT NULL, screenshot TEXT NOT NULL, at_ms INTEGER NOT NULL,
   result TEXT NOT NULL, problem TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE restore_test_status (

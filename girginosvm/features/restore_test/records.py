@@ -24,7 +24,7 @@ class StoredResult(Record, frozen=True, kw_only=True):
 
     backup: str
     node: str
-    temporary_vm: str
+    screenshot: str
     at_ms: int
     result: Result
     problem: str
@@ -37,7 +37,7 @@ def find_result(db: Database, backup: str) -> StoredResult | None:
 
 def store_result(tx: Tx, backup: StoredBackup, row: StoredResult) -> None:
     """Record the end of a test, at the backup and for its VM."""
-    values = row.backup, row.node, row.temporary_vm, row.at_ms, row.result, row.problem
+    values = row.backup, row.node, row.screenshot, row.at_ms, row.result, row.problem
     tx.execute("INSERT OR REPLACE INTO restore_test VALUES (?, ?, ?, ?, ?, ?)", values)
     tx.execute(
         "INSERT OR REPLACE INTO restore_test_status VALUES (?1, ?2, ?3, ?4, 0, ?4, ?5)",
@@ -52,6 +52,26 @@ def store_attempt(tx: Tx, backup: StoredBackup, *, is_postponed: bool) -> None:
         "ON CONFLICT DO UPDATE SET attempted_ms = excluded.attempted_ms, is_postponed = excluded.is_postponed",
         (backup.vm, backup.destination, backup.vm_name, tx.log_time_ms, int(is_postponed)),
     )
+
+
+def had_agent(db: Database, backup: StoredBackup) -> bool:
+    """Whether a guest agent has frozen the guest for this backup, or for the last one before the VM was off."""
+    sql = (
+        "SELECT consistency FROM vm_backup WHERE vm = ? AND taken_at_ms <= ? AND consistency <> 'stopped' "
+        "ORDER BY taken_at_ms DESC, id LIMIT 1"
+    )
+    return bool(db.value(sql, (backup.vm, backup.taken_at_ms)) == "frozen")
+
+
+def is_postponed(db: Database, backup: StoredBackup) -> bool:
+    """Whether the last test of a backup's VM at its destination could not begin."""
+    sql = "SELECT is_postponed FROM restore_test_status WHERE vm = ? AND destination = ?"
+    return bool(db.value(sql, (backup.vm, backup.destination)))
+
+
+def running_test(db: Database, backup: str) -> str:
+    """Return the operation that tests a backup, or an empty text."""
+    return db.value("SELECT min(operation) FROM vm_task WHERE kind = ? AND task ->> 'backup' = ?", (KIND, backup)) or ""
 
 
 def is_any_running(db: Database) -> bool:

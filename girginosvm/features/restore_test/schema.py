@@ -1,8 +1,8 @@
 """Tables of restore tests. A test that runs has no row: it is the task of its temporary VM.
 
-``restore_test`` has the last result of each backup, and goes with it. ``node`` has the screenshot, under the ID of the
-temporary VM. ``restore_test_status`` has the last test of each VM at a destination, since the retention deletes a
-backup long before the next test is due. A row goes with the last backup there.
+``restore_test`` has the last result of each backup, and goes with it. ``node`` has the file ``screenshot``: the
+ID of the temporary VM. ``restore_test_status`` has the last test of each VM at a destination, since the retention
+deletes a backup long before the next test is due. A row goes with the last backup there.
 """
 
 from typing import Final
@@ -14,7 +14,7 @@ CHANGES: Final = (
         1,
         """
 CREATE TABLE restore_test (
-  backup TEXT PRIMARY KEY, node TEXT NOT NULL, temporary_vm TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  backup TEXT PRIMARY KEY, node TEXT NOT NULL, screenshot TEXT NOT NULL, at_ms INTEGER NOT NULL,
   result TEXT NOT NULL, problem TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE restore_test_status (

@@ -20,7 +20,7 @@ from girginosvm.features.vm_backup.records import get_backup
 from girginosvm.features.work_queue import WorkQueue
 
 _DIRECTORY: Final = "restore-tests"
-_NEEDED_SQL: Final = f"SELECT temporary_vm FROM restore_test WHERE node = ? UNION {TEMPORARY_VMS} ORDER BY 1"
+_NEEDED_SQL: Final = f"SELECT screenshot FROM restore_test WHERE node = ? UNION {TEMPORARY_VMS} ORDER BY 1"
 
 
 def _path(context: NodeContext, temporary_vm: str) -> Path:
@@ -45,7 +45,7 @@ async def show(context: NodeContext, request: ShowRestoreTestScreenshot, actor: 
     if test.node != context.node:
         return await fetch_screenshot(context, test.node, f"/v1/vm-backups/{test.backup}/screenshot", actor)
     try:
-        return Screenshot(rfc3339(test.at_ms), await asyncio.to_thread(_path(context, test.temporary_vm).read_bytes))
+        return Screenshot(rfc3339(test.at_ms), await asyncio.to_thread(_path(context, test.screenshot).read_bytes))
     except FileNotFoundError as error:
         raise missing from error
 

@@ -11,7 +11,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.node import service as nodes
-from girginosvm.features.restore_test.records import KIND, store_attempt
+from girginosvm.features.restore_test.records import had_agent, is_postponed, running_test, store_attempt
 from girginosvm.features.restore_test.task import RestoreTestTask
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm_backup import service as backups
@@ -30,7 +30,7 @@ def request_test(tx: Tx, backup: str, timeout_s: int = DEFAULT_TIMEOUT_S) -> bac
     _require_testable(tx, row)
     name = f"restore-test-{row.spec.name[:_NAME_LENGTH]}-{tx.index}"
     vm, restore, _ = create_vm(tx, row, RestoreRequest(backup=backup, name=name, is_isolated=True))
-    task = RestoreTestTask(**asdict(restore), timeout_s=timeout_s, expects_agent=_had_agent(tx, row))
+    task = RestoreTestTask(**asdict(restore), timeout_s=timeout_s, expects_agent=had_agent(tx, row))
     operation = tasks.start_task(tx, vm, task).operation
     backups.hold_backup(tx, backup, operation)
     store_attempt(tx, row, is_postponed=False)
@@ -46,8 +46,7 @@ def attempt_test(tx: Tx, backup: str) -> None:
         with tx.savepoint():
             request_test(tx, backup)
     except Problem as problem:
-        sql = "SELECT is_postponed FROM restore_test_status WHERE vm = ? AND destination = ?"
-        if not tx.value(sql, (row.vm, row.destination)):
+        if not is_postponed(tx, row):
             why = as_value(problem.detail, problem.detail_message)
             text = event_text("vm.restore-test-postponed", name=row.vm_name, why=why)
             tx.event("vm.restore-test-postponed", "vm", row.vm, text, code=problem.code)
@@ -58,16 +57,6 @@ def _require_testable(tx: Tx, backup: StoredBackup) -> None:
     """No other node can stand in for one whose own disk has the backup: its test would fail for that reason alone."""
     if (node := backups.needed_node(tx, backup)) and (name := nodes.unreachable_name(tx, node)):
         raise Conflict("node-unheard", phrase("node {name} is unreachable", name=name))
-    sql = "SELECT min(operation) FROM vm_task WHERE kind = ? AND task ->> 'backup' = ?"
-    if operation := tx.value(sql, (KIND, backup.id)):
+    if operation := running_test(tx, backup.id):
         detail = phrase("a restore test of backup {backup} has not ended", backup=backup.id)
         raise InUse("backup-in-use", detail, hint=f"girginosvm operation show {operation}")
-
-
-def _had_agent(tx: Tx, backup: StoredBackup) -> bool:
-    """Whether a guest agent has frozen the guest for this backup, or for the last one before the VM was off."""
-    sql = (
-        "SELECT consistency FROM vm_backup WHERE vm = ? AND taken_at_ms <= ? AND consistency <> 'stopped' "
-        "ORDER BY taken_at_ms DESC, id LIMIT 1"
-    )
-    return bool(tx.value(sql, (backup.vm, backup.taken_at_ms)) == "frozen")

@@ -46,7 +46,7 @@ class RestoreTestTask(NewVmTask, frozen=True, kw_only=True):
         if backup is None:  # the node has joined a cluster that does not know it
             return
         row = StoredResult(
-            backup=backup.id, node=vm.node, temporary_vm=vm.id, at_ms=tx.log_time_ms, result=result, problem=problem
+            backup=backup.id, node=vm.node, screenshot=vm.id, at_ms=tx.log_time_ms, result=result, problem=problem
         )
         store_result(tx, backup, row)
         name = backup.vm_name

@@ -221,5 +221,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "vm_restore",
             "backup_check",
             "backup_policy",
+            "restore_test_schedule",
+            "restore_test",
         ],
     ]

@@ -20,6 +20,7 @@ NOT_RECORDED = {
     "event.backup.failed",
     "event.backup.policy-incomplete",
     "event.backup.policy-incomplete.center",
+    "event.vm.restore-test-postponed",
     "event.network.restored",
     "event.cluster.recovered",
     "event.cluster.recovered.both",

@@ -30,7 +30,7 @@ TABLES_LEFT_OUT = {
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
     "the count of resets begins again": {"guest_reset"},
-    "a scan of the destination finds its backups again": {"vm_backup", "backup_run"},
+    "a scan of the destination finds its backups again": {"vm_backup", "backup_run", "restore_test_status"},
     "the firewall comes with the rules of its groups": {"security_group_use"},
     "the VM brings only its own copy, which gets the address of its node anew": {
         *("replica_replaced", "replica_incomplete", "replica_diverged", "replica_address", "reprotection_hold"),

@@ -12,6 +12,7 @@ from girginosvm.core.errors import WrongNode
 from girginosvm.features.arpguard.commands import ReportViolations
 from girginosvm.features.backup_check.reports import BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
 from girginosvm.features.backup_policy import steps as policy_steps
+from girginosvm.features.backup_policy.restore_tests import AttemptRestoreTest
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.center_backup.reports import ReportLocalArchives
@@ -93,6 +94,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "CloseBackupWindow": lambda: policy_steps.CloseBackupWindow(policy="p", node=NODE, opened_ms=1, missing_vms=0),
     "AttemptPolicyBackup": lambda: policy_steps.AttemptPolicyBackup(policy="p", node=NODE, vm="v"),
     "ApplyRetention": lambda: policy_steps.ApplyRetention(policy="p", node=NODE, vm="v"),
+    "AttemptRestoreTest": lambda: AttemptRestoreTest(policy="p", node=NODE, vm="v"),
     "RunSchedule": lambda: RunSchedule(schedule="s", node=NODE),
     "ReportDiskSizes": lambda: ReportDiskSizes(vm="v", node=NODE, sizes=((0, 1),)),
     "ReportTargetReady": lambda: ReportTargetReady(vm="v", node=NODE, generation=1, port=49152),

@@ -20,6 +20,7 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 MANIFEST: Final = Feature(
     name="backup_policy",
     resolvers={"backup-policy": records.resolve},
+    object_names={"backup-policy": "SELECT name AS id, name FROM backup_policy WHERE false"},  # it has no ID
     actions=(
         queries.ListBackupPolicies,
         queries.ShowBackupPolicy,

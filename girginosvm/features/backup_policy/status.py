@@ -95,7 +95,7 @@ def _status_query(policies: list[Policy]) -> tuple[str, tuple[str | int, ...]]:
 
 def _to_response(reader: Reader, row: Row) -> VmBackupStatus:
     failed = reader.one(
-        "SELECT o.problem, o.problem_message FROM backup_attempt a JOIN operation o ON o.id = a.operation "
+        "SELECT o.* FROM backup_attempt a JOIN operation o ON o.id = a.operation "
         "WHERE a.vm = ? AND o.state = 'failed' ORDER BY a.at_ms DESC, a.policy LIMIT 1",
         (row["id"],),
     )

@@ -17,4 +17,4 @@ def test_every_agent_request_has_one_handler() -> None:
     answered = {kind.action.name for kind in backend._handlers}
     streaming_requests = set(streams.handlers(anything, anything))
     assert answered | streaming_requests == set(REGISTRY.agent_requests)
-    assert answered & streaming_requests == {"ExportMetrics"}  # its answer is a text
+    assert answered & streaming_requests == {"ExportMetrics", "DownloadBackupFile", "RelayBackupFiles"}  # not JSON

@@ -60,7 +60,7 @@ class Joining:
     async def join(self):
         request = JoinCluster(center="https://127.0.0.1:1", token=encode_token(bytes(16), "0" * 64), confirm=True)
         addresses = SimpleNamespace(member=NODE, cluster="old", name="h1", raft="127.0.0.1:2", api="127.0.0.1:3")
-        return await self._handler.join(request, addresses, removed=False, may_switch_cluster=False)
+        return await self._handler.join(request, addresses, removed=False, may_switch_cluster=False, has_quorum=None)
 
     async def resize(self):
         await self.gate.propose(GrowDisk(vm=self.vm, size_gb=50))

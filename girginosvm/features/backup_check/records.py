@@ -50,6 +50,7 @@ class Schedule(Record, frozen=True, kw_only=True):
     part: int = 1
     round_index: int = 0  # backups up to this log index existed at the first part, so all parts together verify them
     failed: bool = False  # the last check could not be completed
+    needs_repair: bool = False  # damage was found and is still there, so new backups can inherit it
 
 
 def site_of(db: Database, backup: StoredBackup) -> Site:

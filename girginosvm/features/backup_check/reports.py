@@ -18,7 +18,7 @@ from girginosvm.features.backup_destination.records import get_destination
 from girginosvm.features.node import service as nodes
 from girginosvm.features.vm_backup.records import get_backup
 from girginosvm.features.vm_backup.reports import MAX_ATTEMPTS, Failure, NodeId, work_ended
-from girginosvm.features.vm_backup.service import LOST_DATA, mark_damaged, mark_verified
+from girginosvm.features.vm_backup.service import LOST_DATA, MAY_SHARE_DAMAGE, clear_damage, mark_damaged, mark_verified
 from girginosvm.state.tx import Tx
 
 RETRY_MS: Final = 6 * 3600 * 1000
@@ -56,7 +56,7 @@ class StartWeeklyCheck(Command, frozen=True, kw_only=True):
             return {"started": ""}
         stored, schedule = backups_at(tx, site), schedule_of(tx, site)
         # Only reading everything can show that a damaged backup is complete again.
-        part = WHOLE if any(backup.damage for backup in stored) else schedule.part
+        part = WHOLE if schedule.needs_repair or any(backup.damage for backup in stored) else schedule.part
         # However the check ends, it is not started again at once.
         service.store_schedule(tx, site, replace(schedule, due_at_ms=tx.log_time_ms + RETRY_MS))
         return {"started": service.start_check(tx, stored[-1], self.node, part, is_weekly=True)}
@@ -98,12 +98,13 @@ class BeginCheckStage(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class ReportBackupCheck(Command, frozen=True, kw_only=True):
-    """A report that is not the last one only marks damaged backups, while the repair has to wait."""
+    """A report that is not the last one only records the damage, before the repair."""
 
     check: OperationId
     node: NodeId
     damaged: Annotated[tuple[str, ...], field("IDs of the damaged backups.", max_length=_MAX_BACKUPS)] = ()
     examined_index: Annotated[int, field("Backups up to this log index were examined; 0: no result.", ge=0)] = 0
+    needs_repair: Annotated[bool, field("The examination has found damage, and the repair comes next.")] = False
     is_repaired: Annotated[bool, field("Damaged files were removed.")] = False
     failure: Annotated[Failure | None, field("Why a stage has failed.")] = None
     is_last: Annotated[bool, field("The check has ended.")] = True
@@ -112,6 +113,8 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
         check = _get_own_check(tx, self.check, self.node)
         damaged = [backup.id for backup in backups_at(tx, check.site) if backup.id in self.damaged]
         mark_damaged(tx, damaged, LOST_DATA)
+        if self.needs_repair:
+            self._record_need_of_repair(tx, check)
         if not self.is_last:
             return {"check": self.check}
         if self.is_repaired:
@@ -126,12 +129,19 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
             service.end_check(tx, check)
         return {"check": self.check}
 
+    def _record_need_of_repair(self, tx: Tx, check: BackupCheck) -> None:
+        """However the check ends, no backup that it has not examined counts as good before a repair."""
+        service.store_schedule(tx, check.site, replace(schedule_of(tx, check.site), needs_repair=True))
+        later = [each for each in backups_at(tx, check.site) if each.created_index > self.examined_index]
+        mark_damaged(tx, [each.id for each in later if not each.damage], MAY_SHARE_DAMAGE)
+
     def _record_result(self, tx: Tx, check: BackupCheck) -> None:
         """Mark the backups of which everything has been read now, and plan the next weekly check."""
-        schedule = replace(schedule_of(tx, check.site), failed=False)
+        schedule = replace(schedule_of(tx, check.site), failed=False, needs_repair=False)
         verified_index = {WHOLE: self.examined_index, PARTS: schedule.round_index}.get(check.part, 0)
         stored = backups_at(tx, check.site)
         intact = [each.id for each in stored if each.created_index <= verified_index and each.id not in self.damaged]
+        clear_damage(tx, [each.id for each in stored if each.damage == MAY_SHARE_DAMAGE])
         if intact:
             mark_verified(tx, intact)
             _log(tx, check, "vm.backups-verified", count=len(intact))
@@ -163,7 +173,7 @@ def _fail(tx: Tx, check: BackupCheck, failure: Failure) -> None:
 
 
 def _record_failure(tx: Tx, check: BackupCheck, failure: Failure) -> None:
-    """A repair is tried again soon, also after a check on request: until then new backups can inherit the damage."""
+    """A repair is tried again soon, also after a check on request: until then new backups count as damaged."""
     schedule = replace(schedule_of(tx, check.site), failed=True)
     if check.stage == "repairing" or (check.is_weekly and check.stage != "pruning"):
         schedule = replace(schedule, due_at_ms=tx.log_time_ms + RETRY_MS)

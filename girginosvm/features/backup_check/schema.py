@@ -22,7 +22,7 @@ CREATE TABLE backup_check (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE repository_schedule (
   destination TEXT NOT NULL, repository TEXT NOT NULL, place TEXT NOT NULL, due_at_ms INTEGER NOT NULL,
-  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL,
+  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL, needs_repair INTEGER NOT NULL,
   PRIMARY KEY (destination, repository, place)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER backup_check_ended AFTER UPDATE OF state ON operation

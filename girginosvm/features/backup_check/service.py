@@ -93,8 +93,15 @@ def cancel_check(tx: Tx, operation: str) -> bool:
 
 
 def store_schedule(tx: Tx, site: Site, schedule: Schedule) -> None:
-    values = (*site, schedule.due_at_ms, schedule.part, schedule.round_index, int(schedule.failed))
-    tx.execute("INSERT OR REPLACE INTO repository_schedule VALUES (?, ?, ?, ?, ?, ?, ?)", values)
+    values = (
+        *site,
+        schedule.due_at_ms,
+        schedule.part,
+        schedule.round_index,
+        int(schedule.failed),
+        int(schedule.needs_repair),
+    )
+    tx.execute("INSERT OR REPLACE INTO repository_schedule VALUES (?, ?, ?, ?, ?, ?, ?, ?)", values)
 
 
 def weekly_node(db: Database, site: Site, now_ms: int) -> str:

@@ -51,6 +51,9 @@ class CheckStages:
         examined_index = max((backup.created_index for backup in backups), default=0)
         self._note_damage(backups, found.damaged)
         if found.needs_repair:
+            # The backups that the repair may still save are not marked yet.
+            notice = replace(self._report, damaged=(), examined_index=examined_index, needs_repair=True, is_last=False)
+            await deliver(context, notice)
             await self._repair(found.broken_packs)
         self._report = replace(self._report, examined_index=examined_index)
         if check.is_weekly and not self._report.damaged:  # restic refuses to prune beside a damaged snapshot

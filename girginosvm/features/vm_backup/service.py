@@ -29,6 +29,7 @@ BackupRef = Annotated[
 ]
 MAX_DISKS_TIB: Final = 8
 LOST_DATA: Final = "data at the destination is missing or has been changed"
+MAY_SHARE_DAMAGE: Final = "it may need damaged data, because its repository has not been repaired yet"
 _USERS_SQL: Final = (
     "SELECT o.kind FROM backup_use u JOIN operation o ON o.id = u.operation WHERE o.state = 'running' AND u.backup "
 )
@@ -186,6 +187,12 @@ def mark_verified(tx: Tx, backups: Iterable[str]) -> None:
     """Record that all data of these backups was read without an error."""
     for backup in backups:
         tx.execute("UPDATE vm_backup SET verified_at_ms = ?, damage = '' WHERE id = ?", (tx.log_time_ms, backup))
+
+
+def clear_damage(tx: Tx, backups: Iterable[str]) -> None:
+    """List these backups as complete again, without calling them verified."""
+    for backup in backups:
+        tx.execute("UPDATE vm_backup SET damage = '' WHERE id = ?", (backup,))
 
 
 def mark_damaged(tx: Tx, backups: Iterable[str], damage: str) -> None:

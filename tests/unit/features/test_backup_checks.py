@@ -220,3 +220,18 @@ async def test_a_check_begins_again_after_a_restart(cluster, restarts, jobs, out
     for _ in range(restarts):
         cluster.run(BeginCheckStage(check=operation, node=NODE, stage="reading"))
     assert (await cluster.work(), cluster.outcome()) == (jobs, outcome)
+
+
+async def test_no_new_backup_counts_as_good_until_the_repository_is_repaired(cluster):
+    first = cluster.back_up()
+    cluster.damaged, cluster.failing = {first}, {RepairRepository}
+    cluster.meanwhile[ExamineRepository] = cluster.back_up
+    cluster.run(VerifyVmBackup(backup=first))
+    await cluster.work()
+    cluster.damaged.add(cluster.back_up())
+    assert cluster.states() == ["damaged", "damaged", "damaged"]
+
+    cluster.failing = set()
+    assert await cluster.work(RETRY_MS) == [WHOLE, "repair"]
+    cluster.back_up()
+    assert cluster.states() == ["damaged", "verified", "damaged", "new"]

@@ -21,7 +21,7 @@ from girginosvm.features.vm_backup.records import BackupScan, StoredBackup, back
 from girginosvm.features.vm_backup.reporting import deliver
 from girginosvm.features.vm_backup.reports import CompleteBackup, Failure
 from girginosvm.features.vm_backup.scan_commands import MAX_ROWS, ReportScan
-from girginosvm.features.vm_backup.service import has_lost_its_node, needed_node
+from girginosvm.features.vm_backup.service import NOT_FOUND, has_lost_its_node, needed_node
 from girginosvm.state.reader import Reader
 
 _REPOSITORIES_IN_A_JOB: Final = 25
@@ -96,9 +96,12 @@ class _Scanner:
 
 
 def _known_snapshots(listed: dict[str, list[StoredBackup]], reader: Reader) -> dict[str, tuple[str, ...]]:
-    """A backup that has lost its node is reported again, so that it gets the one that has found it."""
+    """A backup that has lost its node is reported again, so that it gets the one that has found it.
+
+    So is one that the last scan has not found.
+    """
     return {
-        path: tuple(backup.snapshot for backup in backups if not has_lost_its_node(reader, backup))
+        path: tuple(row.snapshot for row in backups if row.damage != NOT_FOUND and not has_lost_its_node(reader, row))
         for path, backups in listed.items()
     }
 

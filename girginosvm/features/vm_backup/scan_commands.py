@@ -16,7 +16,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm_backup.records import BackupScan, find_backup, find_scan, resolve
 from girginosvm.features.vm_backup.reports import CompleteBackup, Failure, NodeId, insert_backup, work_ended
-from girginosvm.features.vm_backup.service import LOST_DATA, has_lost_its_node, mark_damaged, user_of
+from girginosvm.features.vm_backup.service import NOT_FOUND, clear_damage, has_lost_its_node, mark_damaged, user_of
 from girginosvm.state.tx import Tx
 
 MAX_ROWS: Final = 100  # of each kind in one report
@@ -104,6 +104,8 @@ class ReportScan(Command, frozen=True, kw_only=True):
             elif (row := find_backup(tx, backup.id)) and row.destination == self.destination:
                 node = self.node if has_lost_its_node(tx, row) else row.node
                 tx.execute("UPDATE vm_backup SET node = ? WHERE id = ?", (node, row.id))
+                if (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
+                    clear_damage(tx, (row.id,))
         removed += sum(self._remove(tx, backup) for backup in self.missing)
         tx.execute(
             "UPDATE backup_scan SET added = ?, removed = ? WHERE destination = ?", (added, removed, self.destination)
@@ -113,12 +115,15 @@ class ReportScan(Command, frozen=True, kw_only=True):
         return {"destination": self.destination}
 
     def _remove(self, tx: Tx, backup: str) -> int:
-        """Return how many rows were deleted. Running work needs its row, and a protection outlasts an empty share."""
+        """Return how many rows were deleted.
+
+        Running work needs its row. A protection and a policy are only in the row, and have to outlast an empty share.
+        """
         row = find_backup(tx, backup)
         if row is None or row.destination != self.destination or row.deleter:
             return 0
-        if row.protected or user_of(tx, backup):
-            mark_damaged(tx, (backup,), LOST_DATA)
+        if row.protected or row.policy or user_of(tx, backup):
+            mark_damaged(tx, (backup,), row.damage or NOT_FOUND)
             return 0
         return tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
 

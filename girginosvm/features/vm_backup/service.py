@@ -29,6 +29,7 @@ BackupRef = Annotated[
 ]
 MAX_DISKS_TIB: Final = 8
 LOST_DATA: Final = "data at the destination is missing or has been changed"
+NOT_FOUND: Final = "the last scan has not found it at the destination"
 MAY_SHARE_DAMAGE: Final = "it may need damaged data, because its repository has not been repaired yet"
 _USERS_SQL: Final = (
     "SELECT o.kind FROM backup_use u JOIN operation o ON o.id = u.operation WHERE o.state = 'running' AND u.backup "

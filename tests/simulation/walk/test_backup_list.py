@@ -72,3 +72,17 @@ def test_backups_on_the_disk_of_a_host_return_with_it(first):
         assert run.cluster.query("ShowVmBackup", backup=backups(run)[0].id).node == "h1"
 
     run_sequence(sequence)
+
+
+@with_destination
+async def test_backup_keeps_its_policy_while_the_destination_is_empty(run):
+    await back_up(run)
+    change(run, lambda tx: tx.execute("UPDATE vm_backup SET policy = 'nightly'"))
+    repositories = dict(run.world.archive.repositories)
+    run.world.archive.repositories.clear()
+    await run.do("ScanDestination", destination="nas", node="h2")
+    await until(lambda: outcome(run, "backup.scan") == "done")
+    assert [(each.state, each.policy) for each in backups(run)] == [("damaged", "nightly")]
+    run.world.archive.repositories.update(repositories)
+    await step(run, "ScanDestination", destination="nas", node="h2")
+    assert [(each.state, each.policy) for each in backups(run)] == [("complete", "nightly")]

@@ -76,6 +76,8 @@ class Workers:
         self._slots = asyncio.Semaphore(MAX_LONG_JOBS)
         # Restores have places of their own: a user waits for them, and backups may keep theirs for hours.
         self.restore_slots = asyncio.Semaphore(MAX_LONG_JOBS)
+        # Every viewer may request a listing of a destination, and each one is a process.
+        self.listing_slots = asyncio.Semaphore(MAX_LONG_JOBS)
         self._meters: dict[str, TransferMeter] = {}
 
     async def run(self, job: Job[R], *, operation: str | None = None) -> R:

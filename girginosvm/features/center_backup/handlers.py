@@ -106,7 +106,8 @@ async def _known(context: NodeContext) -> list[CenterBackup]:
 
 async def _on_destination(context: NodeContext, destination: str) -> list[CenterBackup]:
     spec = await load_destination(context, destination)
-    stored = await context.workers.run(archives.ListArchives(destination=spec))
+    async with context.workers.listing_slots:
+        stored = await context.workers.run(archives.ListArchives(destination=spec))
     rows = await context.read(lambda reader: select_backups(reader, "destination = ?", destination))
     states = {row.name: row.state for row in rows}
     return [

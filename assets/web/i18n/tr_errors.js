@@ -490,6 +490,8 @@ export default {
   "no node offers the CPU model {name}; the VM gets that of a new VM": "{name} işlemci modelini sunan düğüm yok; yeni sanal makinelerin işlemci modeli kullanılır",
   "its disks were replicated; to have that again: girginosvm ha prepare {name}": "diskleri çoğaltılıyordu; yeniden çoğaltmak için: girginosvm ha prepare {name}",
   "node {node} still has VM {name}, or a part of it": "{name} sanal makinesi ya da bir parçası hâlâ {node} düğümünde duruyor",
+  "the backup is on the own disk of node {node}, but VM {name} is on another node": "yedek {node} düğümünün kendi diskinde, ancak {name} sanal makinesi başka bir düğümde",
+  "migrate the VM to that node, or restore a copy with --name": "sanal makineyi o düğüme taşıyın ya da --name ile bir kopya olarak geri yükleyin",
   "VM {name} had no interface in network {network}": "{name} sanal makinesinin {network} ağında arayüzü yoktu",
   "see girginosvm vm list --foreign, or restore a copy with --name": "girginosvm vm list --foreign çıktısına bakın ya da --name ile başka bir adla geri yükleyin",
   "name the new VM with --name, or restore in place with --replace": "yeni sanal makineye --name ile ad verin ya da --replace ile yerinde geri yükleyin",

@@ -21,6 +21,7 @@ from girginosvm.features.vm.records import Disk, Vm, disks_of, find_vm
 from girginosvm.features.vm.requirements import missing_firmware, require_uefi
 from girginosvm.features.vm_backup.manifest import SavedDisk, SavedNic
 from girginosvm.features.vm_backup.records import StoredBackup
+from girginosvm.features.vm_backup.service import needed_node
 from girginosvm.features.vm_backup.vm_spec import saved_nics
 from girginosvm.features.vm_restore.request import (
     RestoreRequest,
@@ -121,13 +122,23 @@ class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) -> InPlacePlan:
-    """Raises the reason if the VM is gone, or its node lacks the firmware or the space. Changes nothing."""
+    """Raises the reason if the VM is gone, or its node lacks the backup, the firmware or the space. Changes nothing."""
     spec, vm = backup.spec, find_vm(db, backup.vm)
     if vm is None:
         raise NotFound(
             "vm-missing",
             phrase("there is no VM {vm}", vm=backup.vm_name),
             hint=phrase("leave out --replace to create it again"),
+        )
+    if (owner := needed_node(db, backup)) not in ("", vm.node):
+        raise Conflict(
+            "backup-unusable",
+            phrase(
+                "the backup is on the own disk of node {node}, but VM {name} is on another node",
+                node=nodes.node_name(db, owner),
+                name=vm.name,
+            ),
+            hint=phrase("migrate the VM to that node, or restore a copy with --name"),
         )
     require_uefi(spec.firmware, spec.options)
     if reason := missing_firmware(db, vm.node, spec.firmware, spec.options):

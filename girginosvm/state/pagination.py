@@ -52,7 +52,7 @@ def fetch_page(
 
     ``sql``: a SELECT with the columns ``created_index`` and ``id``; ``sql_params`` are the values of its parameters.
     ``columns``: maps public field names to its columns.
-    ``indexed_fields``: fields whose column is text, never NULL, and has an index followed by the id.
+    ``indexed_fields``: fields whose column is a text or a time, never NULL, and has an index followed by the id.
     ``word_list_fields``: fields whose column contains words separated by spaces; ``=`` matches one of them.
     ``numbered_fields``: fields that are sorted by the numbers in their text.
 
@@ -162,7 +162,7 @@ def _conditions(
             params.append(value)
         elif operator == "=" and field in indexed_fields:
             where.append(f"{column} = ?")
-            params.append(value)
+            params.append(stored_value)
         elif operator in ("=", "!=") and value.lower() in _BOOLEANS and has_numbers(column):
             where.append(f"CAST({column} AS TEXT) {'NOT ' if operator == '!=' else ''}IN (?, ?)")
             params += [value, _BOOLEANS[value.lower()]]

@@ -18,6 +18,7 @@ from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
+# SQLite uses the indexes of a part only if each column has the same affinity in both: hence the casts and plus signs.
 _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, b.project, b.cluster,
   d.name AS destination, CASE WHEN deleter <> '' THEN 'deleting' WHEN damage <> '' THEN 'damaged' ELSE 'complete' END
   AS state, taken_at_ms, consistency, size_bytes, read_bytes, sent_bytes, protected, verified_at_ms, damage, policy,
@@ -25,11 +26,15 @@ _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) 
   ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem
 FROM vm_backup b JOIN destination d ON d.id = b.destination LEFT JOIN vm ON vm.id = b.vm
   LEFT JOIN restore_test t ON t.backup = b.id
-UNION ALL SELECT r.id, r.created_index, r.vm, vm.name, vm.project, '', d.name, iif(attempts, 'running', 'waiting'),
-  iif(attempts, started_at_ms, o.created_at_ms), '', (SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm),
-  0, 0, 0, 0, '', policy, 1, r.operation, '', 0, ''
+UNION ALL SELECT r.id, r.created_index, r.vm, +vm.name, vm.project, CAST('' AS TEXT), d.name,
+  iif(attempts, 'running', 'waiting'), CAST(iif(attempts, started_at_ms, o.created_at_ms) AS INTEGER), CAST('' AS TEXT),
+  CAST((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm) AS INTEGER), CAST(0 AS INTEGER),
+  CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST('' AS TEXT), policy, 1, +r.operation, '', 0, ''
 FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = r.vm
   JOIN operation o ON o.id = r.operation"""
+# ?1 is what the user has given, and ?2 the name in it. The subquery only lets SQLite use an index.
+_IS_OF_VM: Final = """vm IN (VALUES (?1) UNION SELECT id FROM vm WHERE name = ?2 UNION SELECT vm FROM vm_backup
+  WHERE vm_name = ?2) AND ?1 IN (vm, vm_name, lower(project) || '/' || vm_name)"""
 _SAME_NAMES: Final = ("id", "vm", "vm_name", "project", "cluster", "destination", "state", "consistency", "policy")
 _COLUMNS: Final = {
     **{name: name for name in (*_SAME_NAMES, "size_bytes", "read_bytes", "sent_bytes", "protected", "vm_exists")},
@@ -105,7 +110,8 @@ def _to_response(row: Row) -> VmBackup:
 
 def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> VmBackups:
     request = msgspec.structs.replace(request, sort=request.sort or "-taken_at")
-    rows, cursor = fetch_page(reader, f"SELECT * FROM ({_SQL}) WHERE {condition}", _COLUMNS, request, sql_params=values)
+    sql, indexed = f"SELECT * FROM ({_SQL}) WHERE {condition}", frozenset({"taken_at"})
+    rows, cursor = fetch_page(reader, sql, _COLUMNS, request, indexed_fields=indexed, sql_params=values)
     return VmBackups([_to_response(row) for row in rows], cursor, reader.applied_index)
 
 
@@ -128,7 +134,8 @@ class ListVmBackups(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> VmBackups:
         if not self.vm:
             return _page(reader, self, "true")
-        return _page(reader, self, "? IN (vm, vm_name, lower(project) || '/' || vm_name)", self.vm.strip().lower())
+        vm = self.vm.strip().lower()
+        return _page(reader, self, _IS_OF_VM, vm, vm.rpartition("/")[2])
 
 
 @action(

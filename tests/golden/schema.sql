@@ -538,7 +538,7 @@ CREATE TABLE report (
 CREATE INDEX report_node ON report (node);
 CREATE TABLE repository_schedule (
   destination TEXT NOT NULL, repository TEXT NOT NULL, place TEXT NOT NULL, due_at_ms INTEGER NOT NULL,
-  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL,
+  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL, needs_repair INTEGER NOT NULL DEFAULT 0,
   PRIMARY KEY (destination, repository, place)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE reprotection_hold (vm TEXT PRIMARY KEY, code TEXT NOT NULL, reason TEXT NOT NULL) STRICT, WITHOUT ROWID;
@@ -749,8 +749,10 @@ CREATE TABLE vm_backup (
   spec TEXT NOT NULL
 ) STRICT;
 CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
+CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
 CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
+CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TRIGGER vm_disk_booked AFTER INSERT ON vm_disk BEGIN
   INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM vm WHERE id = new.vm

@@ -22,7 +22,7 @@ CREATE TABLE backup_check (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE repository_schedule (
   destination TEXT NOT NULL, repository TEXT NOT NULL, place TEXT NOT NULL, due_at_ms INTEGER NOT NULL,
-  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL, needs_repair INTEGER NOT NULL,
+  part INTEGER NOT NULL, round_index INTEGER NOT NULL, failed INTEGER NOT NULL,
   PRIMARY KEY (destination, repository, place)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER backup_check_ended AFTER UPDATE OF state ON operation
@@ -37,4 +37,5 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(2, "ALTER TABLE repository_schedule ADD COLUMN needs_repair INTEGER NOT NULL DEFAULT 0;", level=3),
 )

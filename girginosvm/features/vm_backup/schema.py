@@ -26,8 +26,6 @@ CREATE TABLE vm_backup (
   spec TEXT NOT NULL
 ) STRICT;
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
-CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
-CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
 CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
@@ -56,6 +54,14 @@ CREATE TRIGGER backup_scan_ended AFTER UPDATE OF state ON operation
 WHEN new.kind = 'backup.scan' AND new.state <> 'running' BEGIN
   DELETE FROM backup_scan WHERE operation = new.id;
 END;
+""",
+        level=3,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
+CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 """,
         level=3,
     ),

@@ -12,6 +12,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm backup list": ("id", "vm_name", "taken_at", "destination", "state", "consistency", "sent_bytes", "protected"),
     "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result", "created_by"),
     "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
+    "backup key list": ("id", "current", "origin", "created_at", "confirmed_at"),
     "backup destination list": ("name", "kind", "location", "id"),
     "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),
     "node numa": ("node", "numa_node", "cpus", "free_cpus", "free_memory_mb", "free_huge_pages", "disk_io"),

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.action import Query, action
+from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.features.backup_destination import records
 from girginosvm.features.backup_destination.key_commands import KeyId
 from girginosvm.features.backup_destination.responses import Destination, Destinations, ListedRecoveryKey, RecoveryKeys
 from girginosvm.features.backup_destination.service import DestinationRef
 from girginosvm.features.backup_destination.validation import fingerprint_of
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 
 
@@ -53,11 +54,13 @@ def _to_key(row: records.StoredKey) -> ListedRecoveryKey:
     summary="List the destinations for backups",
     response=Destinations,
 )
-class ListDestinations(Query, frozen=True, kw_only=True):
+class ListDestinations(ListQuery, frozen=True, kw_only=True):
     """A destination is a directory or a server where backups go."""
 
     def fetch(self, reader: Reader) -> Destinations:
-        return Destinations([_to_destination(row) for row in records.all_destinations(reader)])
+        request, columns = msgspec.structs.replace(self, sort=self.sort or "name"), {"name": "name", "kind": "kind"}
+        rows, cursor = load_page(records.StoredDestination, reader, "SELECT * FROM destination", columns, request)
+        return Destinations([_to_destination(row) for row in rows], cursor, reader.applied_index)
 
 
 @action(
@@ -84,11 +87,14 @@ class ShowDestination(Query, frozen=True, kw_only=True):
     summary="List the recovery keys, without their texts",
     response=RecoveryKeys,
 )
-class ListRecoveryKeys(Query, frozen=True, kw_only=True):
+class ListRecoveryKeys(ListQuery, frozen=True, kw_only=True):
     """New backups use the current one. The others read older backups."""
 
     def fetch(self, reader: Reader) -> RecoveryKeys:
-        return RecoveryKeys([_to_key(row) for row in records.all_keys(reader)])
+        request = msgspec.structs.replace(self, sort=self.sort or "-current")
+        columns = {"id": "id", "current": "is_current", "origin": "origin"}
+        rows, cursor = load_page(records.StoredKey, reader, "SELECT * FROM backup_key", columns, request)
+        return RecoveryKeys([_to_key(row) for row in rows], cursor, reader.applied_index)
 
 
 @action(

@@ -36,9 +36,11 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Destinations(msgspec.Struct, frozen=True):
-    """All destinations, by name."""
+    """A page of destinations."""
 
     items: list[Destination]
+    next: str
+    applied_index: int
 
 
 class DestinationAccess(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,9 +74,11 @@ class ListedRecoveryKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RecoveryKeys(msgspec.Struct, frozen=True):
-    """The current key first, then the newest."""
+    """A page of recovery keys."""
 
     items: list[ListedRecoveryKey]
+    next: str
+    applied_index: int
 
 
 class ShownRecoveryKey(msgspec.Struct, frozen=True, kw_only=True):

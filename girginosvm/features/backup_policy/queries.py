@@ -6,13 +6,14 @@ from typing import Annotated
 
 import msgspec
 
-from girginosvm.core.action import Query, action
+from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import field
 from girginosvm.features.backup_destination.records import get_destination
 from girginosvm.features.backup_policy import selection
-from girginosvm.features.backup_policy.records import Policy, all_policies, get_policy
+from girginosvm.features.backup_policy.records import Policy, get_policy
 from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 
@@ -56,9 +57,11 @@ class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
 
 
 class BackupPolicies(msgspec.Struct, frozen=True):
-    """By name."""
+    """A page of backup policies."""
 
     items: list[BackupPolicyDetails]
+    next: str
+    applied_index: int
 
 
 def describe(db: Database, policy: Policy) -> BackupPolicy:
@@ -120,11 +123,13 @@ def _format_duration(seconds: int) -> str:
     summary="List the backup policies",
     response=BackupPolicies,
 )
-class ListBackupPolicies(Query, frozen=True, kw_only=True):
+class ListBackupPolicies(ListQuery, frozen=True, kw_only=True):
     """Each with its next window, and the result of its last one."""
 
     def fetch(self, reader: Reader) -> BackupPolicies:
-        return BackupPolicies([_with_counts(reader, policy) for policy in all_policies(reader)])
+        request = msgspec.structs.replace(self, sort=self.sort or "name")
+        rows, cursor = load_page(Policy, reader, "SELECT name AS id, * FROM backup_policy", {"name": "name"}, request)
+        return BackupPolicies([_with_counts(reader, policy) for policy in rows], cursor, reader.applied_index)
 
 
 @action(

@@ -85,6 +85,7 @@ class ShowRestore(Query, frozen=True, kw_only=True):
     """The VMs that are missing, new or changed since the backup, and the users and API tokens that work again."""
 
     computes_long = True
+    etag_rows = (("cluster_restore", "one"),)
     limit: Annotated[int, field("Maximum number of VMs in each list.", ge=1, le=100_000)] = 1000
 
     def fetch(self, reader: Reader) -> RestoreStatus:

@@ -55,6 +55,7 @@ class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 class PreviewRestore(Query, frozen=True, kw_only=True):
     """Changes nothing, and does not read the destination. `vm backup restore --dry-run` shows this."""
 
+    etag_rows = (("vm_backup", "id"),)
     backup: BackupRef
     name: NewName = ""
     replace: InPlace = False

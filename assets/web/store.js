@@ -32,7 +32,7 @@ const LISTS = {
   numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
   backups: ["/v1/vm-backups", { sort: "-taken_at", limit: "1000" }],
   backupStatus: ["/v1/backup-status"],
-  recoveryKeys: ["/v1/backup-keys"],
+  recoveryKeys: ["/v1/backup-keys", { sort: "-current" }],
   restored: ["/v1/cluster/restored"],
   restoreState: ["/v1/cluster/restored?limit=1"],
   users: ["/v1/users"],
@@ -43,7 +43,7 @@ const LISTS = {
 // These answer with one object. It becomes the row `cluster`.
 const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState"];
 // These answer with all their items, and take no query.
-const UNPAGED = ["numa", "recoveryKeys"];
+const UNPAGED = ["numa"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
   vm: ["vms", "nodes", "pools", "replicas", "protections", "numa", "backups", "backupStatus", "restored"],

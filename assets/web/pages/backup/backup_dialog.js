@@ -36,7 +36,7 @@ export const secret = (key, flag) => named(key, { isSecret: true, "x-file": flag
 
 /** Call `open(choices)` with the destinations as [name, text]. If one `isNeeded` and there is none, say that. */
 export async function withDestinations(open, { isNeeded = true } = {}) {
-  const answer = await get("/v1/backup-destinations").catch((problem) => problem);
+  const answer = await get("/v1/backup-destinations?limit=1000").catch((problem) => problem);
   if (answer instanceof Error) return showFailure(answer);
   if (answer.items.length || !isNeeded)
     return open(answer.items.map(({ name, location }) => [name, `${name} · ${location}`]));

@@ -144,7 +144,7 @@ export const destinationsPage = () =>
   backupPage("destinations", () => [
     runningWork((operation) => operation.kind === "backup.scan"),
     loadedList({
-      path: "/v1/backup-destinations",
+      path: "/v1/backup-destinations?limit=1000",
       tables: ["destination"],
       title: t("backups.tab.destinations"),
       lines: (destinations) => destinations.map(destinationLine),

@@ -150,7 +150,7 @@ function policyList() {
   let policies = [];
   const open = () => withDestinations((choices) => create(policies, choices));
   return loadedList({
-    path: "/v1/backup-policies",
+    path: "/v1/backup-policies?limit=1000",
     tables: ["backup_policy", "vm_backup", "destination", "cluster_restore", "vm"],
     title: t("policy.title"),
     lines(items) {

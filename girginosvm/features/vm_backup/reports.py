@@ -28,8 +28,6 @@ from girginosvm.state.tx import Tx
 
 # How often a backup is begun again after the agent or its host has ended during it.
 MAX_ATTEMPTS: Final = 3
-_NEEDS_REPAIR_SQL: Final = """SELECT 1 FROM vm_backup b JOIN repository_schedule s USING (destination, repository)
-WHERE b.id = ? AND s.place IN ('', b.node) AND s.needs_repair"""
 
 VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 NodeId = Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -78,7 +76,12 @@ def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
         size_bytes=sum(disk.size_bytes for disk in spec.disks),
         **columns,
     )
-    if tx.one(_NEEDS_REPAIR_SQL, (backup.id,)):  # a backup does not send the chunks that the index has
+    needs_repair = tx.one(
+        "SELECT 1 FROM vm_backup b JOIN repository_schedule s USING (destination, repository) "
+        "WHERE b.id = ? AND s.place IN ('', b.node) AND s.needs_repair",
+        (backup.id,),
+    )
+    if needs_repair:  # a backup does not send the chunks that the index has
         mark_damaged(tx, (backup.id,), MAY_SHARE_DAMAGE)
 
 

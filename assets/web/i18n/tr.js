@@ -2236,7 +2236,7 @@ export default {
   "files.note": "Dizinler tar dosyası olarak indirilir. Her indirme olay olarak kaydedilir. Yaklaşık 1 GiB'tan büyükse girginosvm vm backup files komutunu kullanın.",
   "backup-test": "Geri yüklemeyi sına…",
   "backup-test.title": "{name} için geri yükleme testi",
-  "backup-test.say": "{time} tarihli yedek, ağı olmayan geçici bir sanal makineye geri yüklenir; bu makine başlatılır ve ardından silinir. {name} değişmez.",
+  "backup-test.say": "{time} tarihli yedek, ağı olmayan geçici bir sanal makineye geri yüklenir; bu sanal makine başlatılır ve ardından silinir. {name} değişmez.",
   "backup-test.do": "Testi başlat",
   "backup-test.said": "{name} için geri yükleme testi sürüyor",
   "field.boot-timeout": "Açılış süresi",

@@ -115,7 +115,8 @@ def decode_tree(text: bytes) -> dict[str, ChunkList]:
 
 def _decode_ids(content: msgspec.Raw) -> bytearray:
     ids, digits = bytearray(), b""
-    view, step = memoryview(content), _IDS_AT_ONCE * ID_BYTES
+    view = memoryview(content)  # Nuitka 4.3 crashes if this is part of a tuple assignment
+    step = _IDS_AT_ONCE * ID_BYTES
     for start in range(0, len(view), step):
         digits += bytes(view[start : start + step]).translate(None, b'[]", \t\r\nnul')
         even = len(digits) & ~1

@@ -341,7 +341,8 @@ class Agent:
         await self._challenge_responder.close()
         if self._components is not None:
             await self._components.installation.close()
-            await _end_exports(self._components.node_context)
+            if not self._config.witness:
+                await _end_exports(self._components.node_context)
             await self._components.node_context.host.close()
         self._readers.close()
 

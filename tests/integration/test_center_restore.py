@@ -181,9 +181,10 @@ def test_killed_restore_is_completed(start_node: StartNode, tmp_path: Path, poin
 
 def test_older_archive_is_migrated_and_a_newer_one_refused(start_node: StartNode) -> None:
     old, new = start_node("old").ready(), start_node("new", module="tests.support.next_release").ready()
-    archive, key, checksum = back_up(old), recovery_key(old), access_checksum(old)
+    archive, key, users = back_up(old), recovery_key(old), rows(old, "SELECT * FROM user")
     assert request_restore(old, back_up(new), key=recovery_key(new), replace_cluster=True)["code"] == "level-newer"
     old.stop()
     assert restore(new, archive, key=key)["level"] == next_release.LEVEL - 1
     assert (membership(new)["level"], rows(new, "SELECT * FROM node_note")) == (next_release.LEVEL, [])
-    assert access_checksum(new) == checksum
+    new.wait_until(lambda: len(rows(new, "SELECT id FROM backup_key")) == 2, "the host to bring its own recovery key")
+    assert (rows(new, "SELECT * FROM user"), recovery_key(new)) == (users, key)

@@ -17,6 +17,7 @@ from girginosvm.features.restore_test.task import RestoreTestTask
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler
 from girginosvm.features.vm.tasks import TaskResult
+from girginosvm.features.vm_restore import firmware
 from girginosvm.features.vm_restore import handlers as restores
 from girginosvm.features.vm_restore.new_vm import NewVmTask
 
@@ -25,8 +26,11 @@ _RESTORE: Final = cast(TaskHandler, restores.HANDLERS[NewVmTask])
 
 
 async def _test(work: TaskContext, task: RestoreTestTask) -> TaskResult:
+    """It never calls ``work.commit``: nothing of the VM is kept, so a user can end the test at any time."""
     if not await _has_guest(work):  # a guest outlives the agent
-        await _RESTORE.run(work, task)
+        files = await restores.fill_new_vm(work, task)
+        if firmware.has_firmware_state(work.vm):
+            await firmware.install_files(work, work.vm, files)
         await _start(work)
     await work.show(message("step.restore-test-booting"))
     has_answered = await _wait_for_agent(work, task.timeout_s)

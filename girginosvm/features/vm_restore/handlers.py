@@ -32,6 +32,13 @@ _REPORT_RETRY_S: Final = 2.0
 
 
 async def _restore_new_vm(work: TaskContext, task: NewVmTask) -> None:
+    files = await fill_new_vm(work, task)
+    work.commit()
+    await _set_up_firmware(work, task, files)
+
+
+async def fill_new_vm(work: TaskContext, task: NewVmTask) -> dict[str, bytes]:
+    """Write the disks, and return the files for the VM's firmware. The task can still be cancelled afterwards."""
     files = None
     if not await _has_disks(work):
         await work.show(message("step.restoring"))
@@ -39,8 +46,7 @@ async def _restore_new_vm(work: TaskContext, task: NewVmTask) -> None:
     await work.reload()
     if firmware.has_firmware_state(work.vm):
         files = files or await _read_backup(work, task, ())
-    work.commit()
-    await _set_up_firmware(work, task, files or {})
+    return files or {}
 
 
 async def _set_up_firmware(work: TaskContext, task: RestoreTask, files: dict[str, bytes]) -> None:

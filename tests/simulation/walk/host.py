@@ -13,6 +13,7 @@ from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.disk_exports import FakeDiskExports
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
+from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
@@ -40,6 +41,7 @@ class Host:
         self.routing, self.neighbours = FakeRouting(state), FakeNeighbours(state)
         self.devices, self.guest_agents = FakeDevices(state, self.domains), FakeGuestAgents(state, self.domains)
         self.firmware = FakeFirmwareStates(state, self.domains)
+        self.guest_probes = FakeGuestProbes(state, self.domains)
         self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)

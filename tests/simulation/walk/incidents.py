@@ -113,6 +113,14 @@ async def attach_failed_copies(run):
         is_alone = not any(each.vm_id == copy.vm_id and each.role == "secondary" for each in copies)
         if copy.role == "replaced" and is_alone and await run.do("PrepareVm", vm=copy.vm):
             await run.do("UnprepareVm", vm=copy.vm)
+        if copy.role == "secondary" and copy.connection == "off" and _was_turned_away(run, copy):
+            await run.do("RecoverReplicas", vm=copy.vm, discard=copy.node)
+
+
+def _was_turned_away(run, copy):
+    """Whether a primary without a disk has refused this copy, which causes the split brain in docs/failover.md."""
+    own = run.world.links[copy.vm_id].read().copies.get(run.cluster.node(copy.node).id)
+    return own is not None and own.was_turned_away
 
 
 async def unmount_pool(run, node, pool, seconds):

@@ -91,12 +91,9 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
 def placement_inputs(
     db: Reader | Tx, backup: StoredBackup, plan: NewVmPlan, node: str
 ) -> tuple[PlacementRequest, dict[str, PoolSpace], dict[str, GroupMembers]]:
-    """Return the arguments for placement. A backup in a directory is restored by the node that has written it."""
+    """Return the arguments for placement."""
     spec, needs = plan.spec, bytes_by_pool(plan.pools)
-    if node:
-        nodes.get_node(db, node)
-    elif not db.one("SELECT 1 FROM node_away WHERE node = ?", (writer := needed_node(db, backup),)):
-        node = writer
+    node = _required_node(db, backup, node)
     request = PlacementRequest(
         memory_bytes=spec.memory_bytes,
         disk_bytes=needs.total(),
@@ -110,6 +107,23 @@ def placement_inputs(
     request = with_processor(db, with_requirements(db, request, spec.options, plan.demand), plan.processor)
     members = group_members_by_node(db, spec.project, spec.anti_affinity, with_copies=True)
     return *with_space(db, request, needs), members
+
+
+def _required_node(db: Reader | Tx, backup: StoredBackup, chosen: str) -> str:
+    """Return the only node that may get the VM, if any. No other one can read a backup on a node's own disk."""
+    owner = needed_node(db, backup)
+    if chosen:
+        nodes.get_node(db, chosen)
+    if chosen and owner not in ("", chosen):
+        raise Conflict(
+            "backup-unusable",
+            phrase(
+                "the backup is on the own disk of node {node}, and no other node can read it",
+                node=nodes.node_name(db, owner),
+            ),
+            hint=phrase("restore it on that node, and migrate the VM afterwards"),
+        )
+    return chosen or owner
 
 
 def _returns(db: Reader | Tx, spec: VmSpec, request: RestoreRequest) -> bool:

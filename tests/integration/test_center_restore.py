@@ -93,6 +93,7 @@ def test_new_host_restores_from_a_destination_and_the_key(start_node: StartNode,
 
     assert (membership(node)["cluster"], access_checksum(node), recovery_key(node)) == (cluster, checksum, key)
     assert rows(node, "SELECT * FROM session") == rows(node, "SELECT * FROM vm") == []
+    assert rows(node, "SELECT kind FROM operation WHERE state = 'failed'") == []  # the backup runs in its own archive
     assert rows(node, "SELECT * FROM join_token WHERE revoked_at_ms IS NULL") == []
     assert rows(node, "SELECT vm AS id FROM expected_vm") == [{"id": vm}]
     assert pki_file(node, "cluster.key")[1:] == old_keys

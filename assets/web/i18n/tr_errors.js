@@ -2,7 +2,6 @@
 export default {
   // Kinds of objects, for the placeholder {resource}.
   "cannot accept storage pool {pool} now: node {node} is unreachable": "{pool} depolama havuzu şu anda kabul edilemiyor: {node} düğümüne erişilemiyor",
-  "the center was restored from a backup": "merkez bir yedekten geri yüklendi",
   "the name {name} in project {project} is reserved for a VM that is missing since the restore": "{project} projesindeki {name} adı, geri yüklemeden beri eksik olan bir sanal makineye ayrılmış",
   "{address} is reserved for VM {name}, which is missing since the restore": "{address}, geri yüklemeden beri eksik olan {name} sanal makinesine ayrılmış",
   "let its host join, or confirm the restore; girginosvm cluster restored shows it": "sunucusunu kümeye katın ya da geri yüklemeyi onaylayın; durumu girginosvm cluster restored gösterir",
@@ -491,6 +490,8 @@ export default {
   "its disks were replicated; to have that again: girginosvm ha prepare {name}": "diskleri çoğaltılıyordu; yeniden çoğaltmak için: girginosvm ha prepare {name}",
   "node {node} still has VM {name}, or a part of it": "{name} sanal makinesi ya da bir parçası hâlâ {node} düğümünde duruyor",
   "the backup is on the own disk of node {node}, but VM {name} is on another node": "yedek {node} düğümünün kendi diskinde, ancak {name} sanal makinesi başka bir düğümde",
+  "the backup is on the own disk of node {node}, and no other node can read it": "yedek {node} düğümünün kendi diskinde; başka bir düğüm onu okuyamaz",
+  "restore it on that node, and migrate the VM afterwards": "yedeği o düğümde geri yükleyin, ardından sanal makineyi taşıyın",
   "migrate the VM to that node, or restore a copy with --name": "sanal makineyi o düğüme taşıyın ya da --name ile bir kopya olarak geri yükleyin",
   "VM {name} had no interface in network {network}": "{name} sanal makinesinin {network} ağında arayüzü yoktu",
   "see girginosvm vm list --foreign, or restore a copy with --name": "girginosvm vm list --foreign çıktısına bakın ya da --name ile başka bir adla geri yükleyin",

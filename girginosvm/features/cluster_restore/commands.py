@@ -7,7 +7,6 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
-from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.expected_vm import service as expected
 from girginosvm.features.ha.policy import disarm_after_recovery
 from girginosvm.features.membership import service as membership
@@ -46,7 +45,7 @@ class RestoreCluster(Command, frozen=True, kw_only=True):
         if tx.one("SELECT 1 FROM cluster_restore WHERE id = ?", (self.restore,)):
             return {"recorded": False}
         first_minor = max(free_minor(tx), tx.value("SELECT max(minor) FROM replica_disk") or 0) + _MINOR_MARGIN
-        operations.fail_all(tx, "overtaken", phrase("the center was restored from a backup"))
+        operations.forget_running(tx)
         disarm_after_recovery(tx)
         expected.expect_all(tx)
         vms = tx.value("SELECT count(*) FROM expected_vm")

@@ -20,7 +20,7 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=LEFT_OUT,
             move=Keep(),
-            restore=Keep(),  # the restore itself fails those that run
+            restore=Keep(),  # the restore itself deletes those that run
         ),
     ),
     schema_names={responses.ErrorInfo: "ProblemShown"},

@@ -136,15 +136,19 @@ def fail_operations_of(tx: Tx, node: str) -> None:
     )
 
 
-def fail_all(tx: Tx, code: str, problem: Message) -> None:
-    """Fail every running operation. Batches come last, since most of them end with their parts."""
+def forget_running(tx: Tx) -> None:
+    """Delete every running operation of a restored database, which cannot know how they have ended.
+
+    They end first, so that triggers remove their work. Batches come last, since most of them end with their parts.
+    """
+    running = tx.column("SELECT id FROM operation WHERE state = 'running' ORDER BY id")
     for condition in ("noun <> 'batch'", "true"):
-        _store_problem_message(tx, problem, condition, ())
         tx.execute(
-            "UPDATE operation SET state = 'failed', step = 'failed', problem_code = ?, problem = ?, "
-            f"finished_at_ms = ? WHERE state = 'running' AND {condition}",
-            (code, problem.text, tx.log_time_ms),
+            f"UPDATE operation SET state = 'failed', finished_at_ms = ? WHERE state = 'running' AND {condition}",
+            (tx.log_time_ms,),
         )
+    for operation in running:
+        tx.execute("DELETE FROM operation WHERE id = ?", (operation,))
 
 
 def first_request_ms(tx: Tx, subject_id: str, kind: str) -> int | None:

@@ -136,6 +136,16 @@ def test_nothing_remains_that_a_host_would_act_on(engine, web):
     )
 
 
+def test_operations_that_ran_during_the_backup_are_not_shown_as_failed(engine, web):
+    engine.run(StopVm(vm=web.id))
+    engine.run(StartVm(vm=web.id))
+    ended = engine.rows("SELECT id, state FROM operation WHERE state <> 'running' ORDER BY id")
+    assert column(engine, "SELECT kind FROM operation WHERE state = 'failed'") == ["vm.stop"]
+    assert "vm.start" in column(engine, "SELECT kind FROM operation WHERE state = 'running'")
+    engine.run(RESTORE, node=FIRST)
+    assert engine.rows("SELECT id, state FROM operation ORDER BY id") == ended
+
+
 def test_first_entry_has_no_effect_when_it_is_repeated(engine, web):
     restore(engine)
     bring(engine, web)

@@ -6,16 +6,19 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab import bare_system
+from tests.support.node_processes import create_qcow2
 
 pytestmark = pytest.mark.build
 
 SELFTEST = "/opt/girginosvm.bin selftest; ls /tmp"
-# A node, the command line over its socket, and what bash does on Tab.
-USE_NODE = """
+START_NODE = """
 ln -s /opt/girginosvm.bin /usr/bin/girginosvm
 export GIRGINOSVM_ADDRESS=127.0.0.1 GIRGINOSVM_BIND=127.0.0.1
 girginosvm agent --dev --fake-host 2>/log &
 for try in {1..100}; do girginosvm storage pool list 2>&1 | grep -q default && break; sleep 0.2; done
+"""
+# The command line over its socket, and what bash does on Tab.
+USE_NODE = """
 eval "$(girginosvm completion bash)"
 COMP_WORDS=(girginosvm node show "$(girginosvm node list -f csv --fields name | tail -1 | cut -c1)"); COMP_CWORD=3
 _girginosvm
@@ -23,6 +26,19 @@ echo "completed: ${COMPREPLY[*]}"
 kill %1
 wait %1
 echo "ended with $?"
+"""
+# Only workers load the libraries that compress and encrypt.
+BACK_UP = """
+set -e
+mkdir /share
+girginosvm backup destination add nas --kind local --path /share
+girginosvm image upload tiny --file /tiny.qcow2
+girginosvm vm create web --image tiny --memory 64
+girginosvm vm backup run web
+girginosvm vm backup restore "$(girginosvm vm backup list web -f csv --fields id | tail -1)" --name copy
+girginosvm backup run
+girginosvm restore /var/backups/center-*.tar.zst --dry-run
+girginosvm vm list -f csv --fields name
 """
 
 
@@ -46,7 +62,14 @@ def test_selftest_passes_with_a_libvirt_that_needs_a_newer_openssl(compiled_buil
 
 
 def test_node_command_line_and_completion_work_without_python(compiled_build: Path, root: Path) -> None:
-    done = bare_system.run(root, compiled_build, USE_NODE)
+    done = bare_system.run(root, compiled_build, START_NODE + USE_NODE)
     lines = done.stdout.splitlines()
     assert lines[-1:] == ["ended with 0"], (done, (root / "log").read_text()[-2000:])
     assert lines[-2].removeprefix("completed: "), done
+
+
+def test_workers_back_up_and_restore_without_python(compiled_build: Path, root: Path) -> None:
+    create_qcow2(root / "tiny.qcow2")
+    done = bare_system.run(root, compiled_build, START_NODE + BACK_UP)
+    assert done.returncode == 0, (done, (root / "log").read_text()[-2000:])
+    assert set(done.stdout.split()[-2:]) == {"web", "copy"}

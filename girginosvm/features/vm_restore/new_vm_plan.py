@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.expected_vm.records import find_expected
 from girginosvm.features.expected_vm.service import require_name_not_reserved
 from girginosvm.features.firewall.rules import named_groups
+from girginosvm.features.membership.service import membership_of
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import Network, find_network, network_named
 from girginosvm.features.node import service as nodes
@@ -110,8 +111,13 @@ def placement_inputs(
 
 
 def _required_node(db: Reader | Tx, backup: StoredBackup, chosen: str) -> str:
-    """Return the only node that may get the VM, if any. No other one can read a backup on a node's own disk."""
+    """Return the only node that may get the VM, if any. No other one can read a backup on a node's own disk.
+
+    The disk of a lost node may be in another host by now.
+    """
     owner = needed_node(db, backup)
+    if membership_of(db, owner) == "gone":
+        owner = ""
     if chosen:
         nodes.get_node(db, chosen)
     if chosen and owner not in ("", chosen):

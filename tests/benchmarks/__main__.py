@@ -2,7 +2,7 @@
 some of them.
 
 The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move`,
-`failover` and `warm` start real VMs.
+`failover`, `warm` and `backup` start real VMs.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from tests.benchmarks import (
     compiled_build,
     failover,
     firewall,
+    frozen_guest,
     http_writes,
     large_database,
     list_requests,
@@ -59,7 +60,7 @@ BENCHMARKS = {
     "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
-    "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs",
+    "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs; a frozen guest",
 }
 
 
@@ -103,6 +104,7 @@ def main() -> int:
             ("firewall", firewall),
             ("backup", vm_backup),
             ("backup", center_backup),
+            ("backup", frozen_guest),
         ):
             if name in selected:
                 module.measure()

@@ -1,22 +1,23 @@
 """Backup and restore of a disk, beside restic and borg. It runs in the target system, which has both.
 
-We read the disk from qemu-nbd, whose processor time is counted; the others read the file. borg gets the settings that
-suit disks best. All times include the start of the program, and the disk is in the page cache.
+All three encrypt and compress, and all times include the start of the program. A backup finds the disk in the page
+cache, and a restore does not find the repository there. A restore ends when the disk is flushed. We read the disk from
+qemu-nbd, whose processor time is counted; the others read the file. borg gets our chunk size and compression.
 """
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import json
 import os
 import random
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,7 +29,10 @@ CHECKOUT = Path(__file__).parents[2]
 DISK = "disk0.raw"
 DISK_BYTES, FILE_BYTES, LARGE_DISK_BYTES = 2 * GIB, 3 * GIB // 2, 1024 * GIB
 CHANGED_PLACES = 20
+RUNS = 3
 STEPS = (sys.executable, "-m", "tests.benchmarks.vm_backup_steps")
+BORG_CREATE = ("borg", "create", "--sparse", "--chunker-params=fixed,1048576", "--compression=zstd,1")
+TARGET = f"restored/{DISK}"
 
 
 class Usage(NamedTuple):
@@ -36,6 +40,7 @@ class Usage(NamedTuple):
     cpu_s: float
     memory_mib: float
     server_cpu_s: float = 0  # the part of cpu_s that qemu-nbd has used
+    output: str = ""
 
     def __str__(self) -> str:
         return f"{self.wall_s:.1f} s, CPU {self.cpu_s:.1f} s"
@@ -48,7 +53,7 @@ def measure() -> None:
 def main(folder: Path) -> None:
     os.environ.update(RESTIC_PASSWORD="bench", BORG_PASSPHRASE="bench", PYTHONPATH=str(CHECKOUT))
     os.environ.update(RESTIC_REPOSITORY=f"{folder}/restic", RESTIC_CACHE_DIR=f"{folder}/cache")
-    os.environ.update(BORG_REPO=f"{folder}/borg", BORG_BASE_DIR=f"{folder}/cache")
+    os.environ.update(BORG_REPO=f"{folder}/borg", BORG_BASE_DIR=f"{folder}/borg-cache")
     os.chdir(folder)
     _fill_disk(Path(DISK))
     _compare()
@@ -56,48 +61,68 @@ def main(folder: Path) -> None:
 
 
 def _compare() -> None:
-    create_marker(Path("ours"))
-    _run("restic", "init")
-    _run("borg", "init", "--encryption=repokey")
-    borg = "borg", "create", "--sparse", "--chunker-params=fixed,1048576", "--compression=zstd,1"
-    first = _back_up("ours", None), _run("restic", "backup", DISK), _run(*borg, "::first", DISK)
-    _print("first backup of 2 GiB, with 1.5 GiB of files", *first)
+    print_row(f"a disk of 2 GiB with 1.5 GiB of files; medians of {RUNS} runs", "")
+    first = _alternate(_first_backup, _first_restic_backup, _first_borg_backup)
+    _print("first backup", *first)
     print_row("  processor time without qemu-nbd", f"{first[0].cpu_s - first[0].server_cpu_s:.1f} s")
     print_row("  stored", _stored("ours"), f"restic: {_stored('restic')}; borg: {_stored('borg')}")
     print_row("  memory", _memory(first[0]), f"restic: {_memory(first[1])}; borg: {_memory(first[2])}")
 
-    changes = _change_disk(Path(DISK))
-    second = _back_up("ours", changes), _run("restic", "backup", DISK), _run(*borg, "::second", DISK)
+    snapshot, rounds = first[0].output, []
+    for number in range(RUNS):
+        ours = _back_up("ours", snapshot, _change_disk(Path(DISK), number))
+        snapshot = ours.output
+        rounds.append((ours, _read_disk("restic", "backup", DISK), _read_disk(*BORG_CREATE, f"::{number}", DISK)))
+    second = _medians(rounds)
     _print(f"backup after 1 % has changed, in {CHANGED_PLACES} places", *second)
     print_row("  share of restic's time", ratio(second[0].wall_s, second[1].wall_s), "goal: 0.10x")
-    print_row("backup after the dirty bitmap was lost", str(_back_up("ours", None)))
+    print_row("backup after the dirty bitmap was lost, 1 run", str(_back_up("ours", snapshot, None)))
+    _compare_restores(snapshot)
 
-    checksum = _checksum(DISK)
-    _print(
-        "restore",
-        _restore(checksum, *STEPS, "restore", "../ours", DISK),
-        _restore(checksum, "restic", "restore", "latest", "--sparse", "--target", "."),
-        _restore(checksum, "borg", "extract", "--sparse", "::second"),
+
+def _compare_restores(snapshot: str) -> None:
+    raw, restic, borg, qcow2 = _alternate(
+        lambda: _checked(_restore("ours", snapshot, "raw"), "raw"),
+        lambda: _restore_with("restic", "restic", "restore", "latest", "--sparse", "--target", "."),
+        lambda: _restore_with("borg", "borg", "extract", "--sparse", f"::{RUNS - 1}"),
+        lambda: _checked(_restore("ours", snapshot, "qcow2"), "qcow2"),
     )
-    _restore(checksum, "restic", "--repo", "../ours/repository", "restore", "latest", "--target", ".")
+    _print("restore to a raw file", raw, restic, borg)
+    print_row("  memory", _memory(raw), f"restic: {_memory(restic)}; borg: {_memory(borg)}")
+    print_row("restore to a qcow2 file, with qemu-nbd", str(qcow2))
+    by_restic = _restore_with("ours", "restic", "-r", "../ours/repository", "restore", "latest", "--sparse", "-t", ".")
+    print_row("restore of our backup by restic alone, 1 run", str(by_restic))
 
 
 def _measure_large_disk() -> None:
     create_marker(Path("large"))
     os.truncate(DISK, LARGE_DISK_BYTES)
+    first = _back_up("large", "", None)
     usages = {
-        "first backup of the same files on a sparse disk of 1 TiB": _back_up("large", None),
-        "  the next one, without a change": _back_up("large", []),
-        "  restore": _run(*STEPS, "restore", "large", "restored.raw"),
+        "first backup of the same files on a sparse disk of 1 TiB, 1 run": first,
+        "  the next one, without a change": _back_up("large", first.output, []),
+        "  restore": _checked(_restore("large", first.output, "raw"), "raw"),
     }
     for label, usage in usages.items():
         print_row(label, str(usage), f"memory: {_memory(usage)}; goal: 400 MiB")
 
 
+def _alternate(*programs: Callable[[], Usage]) -> list[Usage]:
+    return _medians([[program() for program in programs] for _ in range(RUNS)])
+
+
+def _medians(rounds: Sequence[Sequence[Usage]]) -> list[Usage]:
+    """Return for each program the medians of its figures, and its last output."""
+    medians = []
+    for usages in zip(*rounds, strict=True):
+        *figures, outputs = zip(*usages, strict=True)
+        medians.append(Usage(*map(statistics.median, figures), outputs[-1]))
+    return medians
+
+
 def _fill_disk(path: Path) -> None:
     """Write the files of this system into the disk, each at the start of a block as in a file system."""
-    roots = (Path(root) for root in ("/usr", "/opt", "/machine/usr"))
-    files = (file for root in roots for file in sorted(root.rglob("*")) if file.is_file() and not file.is_symlink())
+    files = (file for root in ("/usr", "/opt", "/machine/usr") for file in _walk(Path(root)))
     with path.open("wb") as disk:
         while disk.tell() < FILE_BYTES:
             with next(files).open("rb") as file:
@@ -107,8 +132,19 @@ def _fill_disk(path: Path) -> None:
         disk.truncate(DISK_BYTES)
 
 
-def _change_disk(path: Path) -> list[tuple[int, int]]:
-    generator, length = random.Random(1), DISK_BYTES // 100 // CHANGED_PLACES
+def _walk(directory: Path) -> Iterator[Path]:
+    """Yield files in a fixed order, without a list of all: a child inherits our peak of memory as its own."""
+    for path in sorted(directory.iterdir()):
+        if path.is_symlink():
+            continue
+        if path.is_dir():
+            yield from _walk(path)
+        elif path.is_file():
+            yield path
+
+
+def _change_disk(path: Path, seed: int) -> list[tuple[int, int]]:
+    generator, length = random.Random(seed), DISK_BYTES // 100 // CHANGED_PLACES
     changes = [(generator.randrange(0, FILE_BYTES - length, 4096), length) for _ in range(CHANGED_PLACES)]
     with path.open("r+b") as disk:
         for offset, _ in changes:
@@ -116,9 +152,28 @@ def _change_disk(path: Path) -> list[tuple[int, int]]:
     return changes
 
 
-def _back_up(directory: str, changes: Sequence[tuple[int, int]] | None) -> Usage:
+def _first_backup() -> Usage:
+    _remove("ours")
+    create_marker(Path("ours"))
+    return _back_up("ours", "", None)
+
+
+def _first_restic_backup() -> Usage:
+    _remove("restic")
+    _run("restic", "init")
+    return _read_disk("restic", "backup", DISK)
+
+
+def _first_borg_backup() -> Usage:
+    _remove("borg", "borg-cache")
+    _run("borg", "init", "--encryption=repokey")
+    return _read_disk(*BORG_CREATE, "::first", DISK)
+
+
+def _back_up(directory: str, parent: str, changes: Sequence[tuple[int, int]] | None) -> Usage:
     with _serve_disk() as server:
-        usage = _run(*STEPS, "backup", directory, "nbd.sock", str(os.path.getsize(DISK)), json.dumps(changes))
+        size_bytes = str(os.path.getsize(DISK))
+        usage = _read_disk(*STEPS, "backup", directory, size_bytes, parent, "nbd.sock", json.dumps(changes))
         user_ticks, system_ticks = Path(f"/proc/{server}/stat").read_text().split()[13:15]
     server_cpu_s = (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK")
     return usage._replace(cpu_s=usage.cpu_s + server_cpu_s, server_cpu_s=server_cpu_s)
@@ -136,21 +191,59 @@ def _serve_disk() -> Iterator[int]:
             server.terminate()
 
 
-def _restore(checksum: str, *command: str) -> Usage:
-    with tempfile.TemporaryDirectory(dir=".") as directory, contextlib.chdir(directory):
-        usage = _run(*command)
-        assert _checksum(DISK) == checksum, f"{command} has restored another disk"
+def _read_disk(*command: str) -> Usage:
+    """Run a backup. The disk is read first, since borg removes from the page cache what it has read."""
+    with open(DISK, "rb") as disk:
+        while disk.tell() < FILE_BYTES:
+            disk.read(MIB)
+    return _run(*command)
+
+
+def _restore(directory: str, snapshot: str, disk_format: str) -> Usage:
+    _prepare_restore(directory)
+    size_bytes = str(os.path.getsize(DISK))
+    _run("qemu-img", "create", "-f", disk_format, TARGET, size_bytes)
+    return _run(*STEPS, "restore", directory, size_bytes, snapshot, TARGET, disk_format)
+
+
+def _restore_with(directory: str, *command: str) -> Usage:
+    """Neither restic nor borg flushes what it has restored, so ``sync`` does."""
+    _prepare_restore(directory)
+    with contextlib.chdir("restored"):
+        usage = _run("sh", "-c", f'"$@" && sync {DISK}', "sh", *command)
+    return _checked(usage, "raw")
+
+
+def _prepare_restore(directory: str) -> None:
+    _remove("restored")
+    os.mkdir("restored")
+    for path in _files(directory):
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def _checked(usage: Usage, disk_format: str) -> Usage:
+    """Compare each byte of the restored disk with the original."""
+    _run("qemu-img", "compare", "-f", "raw", "-F", disk_format, DISK, TARGET)
     return usage
 
 
 def _run(*command: str) -> Usage:
     os.sync()
-    began = time.perf_counter()
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as process:
-        messages = process.stderr.read()
-        _, status, used = os.wait4(process.pid, 0)
-    assert status == 0, messages.decode()
-    return Usage(time.perf_counter() - began, used.ru_utime + used.ru_stime, used.ru_maxrss / 1024)
+    with tempfile.TemporaryFile("w+") as messages:
+        began = time.perf_counter()
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=messages, text=True) as process:
+            output = process.stdout.read()
+            _, status, used = os.wait4(process.pid, 0)
+        wall_s = time.perf_counter() - began
+        messages.seek(0)
+        assert status == 0, f"{command}: {output}{messages.read()}"
+    return Usage(wall_s, used.ru_utime + used.ru_stime, used.ru_maxrss / 1024, output=output.strip())
+
+
+def _remove(*directories: str) -> None:
+    for directory in filter(os.path.exists, directories):
+        shutil.rmtree(directory)
 
 
 def _print(label: str, ours: Usage, restic: Usage, borg: Usage) -> None:
@@ -162,12 +255,11 @@ def _memory(usage: Usage) -> str:
 
 
 def _stored(directory: str) -> str:
-    return f"{sum(path.stat().st_size for path in Path(directory).rglob('*') if path.is_file()) / MIB:.0f} MiB"
+    return f"{sum(path.stat().st_size for path in _files(directory)) / MIB:.0f} MiB"
 
 
-def _checksum(path: str) -> str:
-    with open(path, "rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+def _files(directory: str) -> list[Path]:
+    return [path for path in Path(directory).rglob("*") if path.is_file()]
 
 
 if __name__ == "__main__":

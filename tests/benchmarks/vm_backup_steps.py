@@ -1,40 +1,50 @@
-"""One backup or restore in a process of its own, as in a worker, so that its time and memory can be measured."""
+"""The job of a backup or restore in a process of its own, as in a worker, so that its usage can be measured."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import sys
+from collections.abc import Iterator
 
-from girginosvm.backup.restic.repository import Repository
-from girginosvm.backup.stores import open_destination
-from girginosvm.core.backup.destinations import DestinationSpec
+from girginosvm.core.backup.destinations import DestinationSpec, RepositorySpec
+from girginosvm.core.backup.disks import DiskSource
 from girginosvm.core.backup.exports import ExportedDisk, NbdExport
+from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
+from girginosvm.core.backup.vm_jobs import WriteBackup
+from girginosvm.daemon.worker.jobs import restore as restore_job
+from girginosvm.daemon.worker.jobs import vm_backups
 from girginosvm.hypervisor.backup.reader import open_disk
 
 DISK = "disk0.raw"
 
 
-def back_up(repository: Repository, socket: str, size_bytes: str, changes: str) -> None:
-    """``changes`` stands for the dirty bitmap, which qemu-nbd cannot keep for a raw file."""
-    parent = next((snapshot.id for snapshot in reversed(repository.snapshots())), None)
-    exported = ExportedDisk(name=DISK, size_bytes=int(size_bytes), source=NbdExport(socket=socket, name=""))
-    with open_disk(exported) as source:
-        source.changed_ranges = lambda: json.loads(changes)
-        repository.write_snapshot({DISK: source}, {}, parent)
+def back_up(repository: RepositorySpec, size_bytes: int, parent: str, socket: str, changes: str) -> None:
+    """Print the ID of the snapshot. ``changes`` stands for the dirty bitmap, which a raw file cannot keep."""
+
+    @contextlib.contextmanager
+    def open_with_changes(exported: ExportedDisk) -> Iterator[DiskSource]:
+        with open_disk(exported) as source:
+            source.changed_ranges = lambda: json.loads(changes)
+            yield source
+
+    vm_backups.open_disk = open_with_changes
+    disks = {DISK: ExportedDisk(name=DISK, size_bytes=size_bytes, source=NbdExport(socket=socket, name=""))}
+    job = WriteBackup(repository=repository, backup="b", vm_name="web", disks=disks, files={}, parent=parent or None)
+    print(vm_backups.write_backup(job, lambda *_: None).snapshot)
 
 
-def restore(repository: Repository, path: str) -> None:
-    with repository.open_disk(repository.snapshots()[-1].id, DISK) as disk, open(path, "wb") as file:
-        file.truncate(disk.size_bytes)
-        disk.copy(lambda offset, data: os.pwrite(file.fileno(), data, offset))
+def restore(repository: RepositorySpec, size_bytes: int, snapshot: str, path: str, disk_format: str) -> None:
+    disk = TargetDisk(name=DISK, path=path, format=disk_format, size_bytes=size_bytes)
+    job = RestoreDisks(repository=repository, snapshot=snapshot, disks=(disk,), files=())
+    restore_job.restore_disks(job, lambda *_: None)
 
 
-def main(step: str, directory: str, *arguments: str) -> None:
-    with open_destination(DestinationSpec(id="", name="bench", kind="local", path=directory)) as destination:
-        store = destination.repository("repository")
-        repository = Repository.open(store, os.environ["RESTIC_PASSWORD"], create=step == "backup")
-        (back_up if step == "backup" else restore)(repository, *arguments)
+def main(step: str, directory: str, size_bytes: str, *arguments: str) -> None:
+    destination = DestinationSpec(id="", name="bench", kind="local", path=directory)
+    repository = RepositorySpec(destination, "repository", os.environ["RESTIC_PASSWORD"])
+    (back_up if step == "backup" else restore)(repository, int(size_bytes), *arguments)
 
 
 if __name__ == "__main__":

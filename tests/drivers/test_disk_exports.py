@@ -13,7 +13,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskCopySpec, PowerState
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.hypervisor.backup.reader import open_disk
-from tests.drivers.domain_drivers import MIB
+from tests.drivers.domain_drivers import MIB, wait_until
 from tests.drivers.export_hosts import DISK_BYTES, ExportHost, FakeExportHost, QemuExportHost, checksum, read_backup
 
 FIRST, SECOND = [(0, MIB)], [(MIB, MIB)]
@@ -89,7 +89,11 @@ async def test_vm_is_observed_and_reset_during_an_export_and_its_stop_interrupts
     await drivers.domains.start(vm.id, generation=1)
     await drivers.devices.update(vm)
     assert await drivers.domains.disk_sizes(vm.id) == {vm.disks[0].path: DISK_BYTES}
-    assert vm.id in await drivers.usage.read()
+
+    async def has_counters() -> bool:
+        return vm.id in await drivers.usage.read()
+
+    await wait_until(has_counters, "the counters, which are left out while libvirt handles the reset")
     assert await drivers.migrations.progress(vm.id) is None
     await drivers.migrations.cancel(vm.id)
     with open_disk(export.disks[0]) as source:

@@ -66,6 +66,17 @@ def test_pool_that_runs_full_is_named(tmp_path: Path, disk_format: str) -> None:
     assert caught.value.code == "disk-full"
 
 
+def test_file_system_without_direct_writes_gets_the_disks(tmp_path: Path, disk_format: str) -> None:
+    (pool := tmp_path / "pool").mkdir()
+    subprocess.run(["mount", "-t", "ramfs", "ramfs", pool], check=True)
+    try:
+        job = prepare(tmp_path, pool, disk_format)
+        restore_disks(job, lambda *_: None)
+        assert [checksum(disk) for disk in job.disks] == [disk.checksum for disk in DISKS.values()]
+    finally:
+        subprocess.run(["umount", pool], check=True)
+
+
 def test_volume_that_is_missing_is_not_created(tmp_path: Path, disk_format: str) -> None:
     job = prepare(tmp_path, tmp_path, disk_format)
     Path(job.disks[0].path).unlink()

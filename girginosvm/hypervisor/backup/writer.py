@@ -7,14 +7,18 @@ import errno
 import os
 import shutil
 from collections.abc import Callable, Iterator
-from functools import partial
+from typing import Final
 
 from girginosvm.core.backup.restores import TargetDisk
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.hypervisor.backup.direct_writer import DirectWriter
 from girginosvm.hypervisor.backup.nbd import NbdConnection
 
 Write = Callable[[int, bytes], None]  # gets offset and data
+
+# Otherwise qemu-nbd gets new memory from the kernel for each request, which doubles its processor time. See mallopt(3).
+_REUSING_MEMORY: Final = ("/usr/bin/env", f"MALLOC_MMAP_THRESHOLD_={16 << 20}", f"MALLOC_TRIM_THRESHOLD_={64 << 20}")
 
 
 @contextlib.contextmanager
@@ -35,16 +39,11 @@ def _open_raw(disk: TargetDisk) -> Iterator[Write]:
     descriptor = os.open(disk.path, os.O_WRONLY)
     try:
         _require_size(disk, os.lseek(descriptor, 0, os.SEEK_END))
-        yield partial(_write_all, descriptor)
-        os.fsync(descriptor)
+        writer = DirectWriter(descriptor)
+        yield writer.write
+        writer.finish()
     finally:
         os.close(descriptor)
-
-
-def _write_all(descriptor: int, offset: int, data: bytes) -> None:
-    done = 0
-    while done < len(data):
-        done += os.pwrite(descriptor, memoryview(data)[done:], offset + done)
 
 
 @contextlib.contextmanager
@@ -54,7 +53,8 @@ def _open_with_qemu(disk: TargetDisk) -> Iterator[Write]:
         raise HostError("program-missing", phrase("a restore needs qemu-nbd; install the package qemu-img"))
     os.stat(disk.path)  # libnbd would only say that the server has gone
     with NbdConnection() as connection:
-        connection.connect_to_program(program, f"--format={disk.format}", "--cache=writeback", "--", disk.path)
+        options = (f"--format={disk.format}", "--cache=writeback")
+        connection.connect_to_program(*_REUSING_MEMORY, program, *options, "--", disk.path)
         _require_size(disk, connection.size_bytes())
         yield connection.write
         connection.flush()

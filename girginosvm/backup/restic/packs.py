@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import io
 import struct
 from typing import Final, Literal, TypeAlias
 
@@ -71,22 +70,25 @@ class PackBuilder:
     def __init__(self, blob_type: BlobType) -> None:
         self.blobs: list[PackedBlob] = []
         self._type: BlobType = blob_type
-        self._content = io.BytesIO()
+        self._parts: list[bytes] = []
+        self._size_bytes = 0
 
     @property
     def is_full(self) -> bool:
-        return self._content.tell() >= PACK_BYTES
+        return self._size_bytes >= PACK_BYTES
 
     def add(self, blob: SealedBlob) -> None:
-        offset = self._content.tell()
-        self._content.writelines(blob.parts)
-        length = self._content.tell() - offset
-        self.blobs.append(PackedBlob(blob.id.hex(), self._type, offset, length, blob.uncompressed_length))
+        length = sum(map(len, blob.parts))
+        self.blobs.append(PackedBlob(blob.id.hex(), self._type, self._size_bytes, length, blob.uncompressed_length))
+        self._parts += blob.parts
+        self._size_bytes += length
 
     def finish(self, key: Key) -> bytes:
+        """Return the pack. The builder cannot be used afterwards."""
         header = key.seal(b"".join(_header_entry(blob) for blob in self.blobs))
-        self._content.write(header + _HEADER_LENGTH.pack(len(header)))
-        return self._content.getvalue()
+        content = b"".join((*self._parts, header, _HEADER_LENGTH.pack(len(header))))
+        self._parts.clear()  # sending can take minutes
+        return content
 
 
 def read_header(store: Store, key: Key, name: str, size: int) -> Pack | None:

@@ -18,6 +18,7 @@ from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 
 _MARKER_TEXT: Final = b"girginosvm writes backups into this directory only while this file exists.\n"
+_UNLIMITED_BLOCK_BYTES: Final = 32 * BLOCK_BYTES  # more than a pack, which is then written without a copy
 _NETWORK_FILE_SYSTEMS: Final = frozenset(
     (
         "nfs",
@@ -63,7 +64,7 @@ class DirectoryFiles:
     def __init__(self, root: Path, bandwidth_bytes_s: int = 0) -> None:
         self._root = root
         self._limit = BandwidthLimit(bandwidth_bytes_s)
-        self._block_bytes = BLOCK_BYTES if bandwidth_bytes_s else 16 * BLOCK_BYTES
+        self._block_bytes = BLOCK_BYTES if bandwidth_bytes_s else _UNLIMITED_BLOCK_BYTES
 
     def write(self, path: str, source: BinaryIO, size: int) -> None:
         """See ``Files``."""
@@ -75,6 +76,7 @@ class DirectoryFiles:
                     self._copy(source, file, size)
                     file.flush()
                     os.fsync(file.fileno())
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # the guests need the memory more
                 self._create_directory(target.parent)
                 partial.rename(target)
             finally:

@@ -20,5 +20,5 @@ class DiskSource(Protocol):
     def changed_ranges(self) -> Iterable[ByteRange] | None:
         """Return ranges that cover all changes since the previous backup, or None if the changes are not known."""
 
-    def read(self, offset: int, length: int) -> bytes:
+    def read(self, offset: int, length: int) -> bytes | bytearray:
         """Return exactly ``length`` bytes."""

@@ -34,6 +34,7 @@ _FUNCTIONS: Final[dict[str, tuple[Any, ...]]] = {
     "nbd_get_errno": (c_int,),
     "nbd_set_export_name": (c_int, c_void_p, c_char_p),
     "nbd_set_request_block_size": (c_int, c_void_p, c_bool),
+    "nbd_set_pread_initialize": (c_int, c_void_p, c_bool),
     "nbd_add_meta_context": (c_int, c_void_p, c_char_p),
     "nbd_can_meta_context": (c_int, c_void_p, c_char_p),
     "nbd_connect_unix": (c_int, c_void_p, c_char_p),
@@ -68,6 +69,7 @@ class NbdConnection:
         self._handle: int | None = self._library.nbd_create()
         # QEMU then accepts requests that are not aligned to the sectors of the host's disk.
         self._call("nbd_set_request_block_size", 0)
+        self._call("nbd_set_pread_initialize", 0)  # a new buffer has zeros already
 
     def __enter__(self) -> Self:
         return self
@@ -97,14 +99,15 @@ class NbdConnection:
         """Return whether the server has accepted a metadata context."""
         return bool(self._call("nbd_can_meta_context", context.encode()))
 
-    def read(self, offset: int, length: int) -> bytes:
+    def read(self, offset: int, length: int) -> bytearray:
         """Return exactly these bytes."""
-        buffer = ctypes.create_string_buffer(length)
+        data = bytearray(length)
+        buffer = (ctypes.c_char * length).from_buffer(data)
         for done in range(0, length, _MAX_PAYLOAD_BYTES):
             self._call(
                 "nbd_pread", ctypes.byref(buffer, done), min(length - done, _MAX_PAYLOAD_BYTES), offset + done, 0
             )
-        return buffer.raw
+        return data
 
     def write(self, offset: int, data: bytes) -> None:
         """Write data, which is durable after ``flush``."""

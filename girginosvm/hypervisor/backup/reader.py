@@ -80,7 +80,7 @@ class _NbdDisk:
             extents = self._connection.extents(self._bitmap, 0, self.size_bytes)
             return _join((offset, length) for offset, length, flags in extents if flags & _DIRTY)
 
-    def read(self, offset: int, length: int) -> bytes:
+    def read(self, offset: int, length: int) -> bytearray:
         with _reading(self._disk):
             return self._connection.read(offset, length)
 

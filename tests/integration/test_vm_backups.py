@@ -33,9 +33,9 @@ USER_DATA = "#!/bin/sh\necho planted-secret-of-the-guest\n"
 class BackupNode(Node):
     """A cluster of one, whose destination "nas" is the directory ``share``."""
 
-    def __init__(self, root: Path, share: Path) -> None:
+    def __init__(self, root: Path, share: Path, **environment: str) -> None:
         root.mkdir()
-        super().__init__(root, GIRGINOSVM_POINTS_FUSE=str(root / "fuse"))
+        super().__init__(root, GIRGINOSVM_POINTS_FUSE=str(root / "fuse"), **environment)
         self.share = share
 
     def set_up(self) -> BackupNode:

@@ -15,3 +15,8 @@ def is_paused(db: Database) -> bool:
 def restored_at_ms(db: Database) -> int:
     """Return when the center was last restored, or 0 if it never was."""
     return db.value("SELECT restored_at_ms FROM cluster_restore") or 0
+
+
+def restored_at_index(db: Database) -> int:
+    """Return the log index of the last restore of the center, or 0 if there was none."""
+    return db.value("SELECT created_index FROM cluster_restore") or 0

@@ -21,7 +21,7 @@ CREATE TABLE backup_policy (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, destination TEXT NOT NULL, settings TEXT NOT NULL,
   next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
   expected_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT ''
-) STRICT;
+, deleted_before_ms INTEGER NOT NULL DEFAULT 0, inherited_index INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE TABLE backup_run (
   vm TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, node TEXT NOT NULL, destination TEXT NOT NULL,
   policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, deadline_ms INTEGER NOT NULL, operation TEXT NOT NULL,
@@ -636,6 +636,14 @@ CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRI
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
 END;
+CREATE TRIGGER backup_vm_deleted AFTER DELETE ON vm WHEN old.doomed <> '' BEGIN
+  UPDATE vm_backup SET vm_deleted_at_ms = (SELECT ifnull(max(finished_at_ms), 0) FROM operation
+    WHERE subject_id = old.id AND kind = 'vm.destroy' AND created_index > old.created_index
+    AND generation = old.generation) WHERE vm = old.id;
+END;
+CREATE TRIGGER backup_vm_returned AFTER INSERT ON vm BEGIN
+  UPDATE vm_backup SET vm_deleted_at_ms = 0 WHERE vm = new.id;
+END;
 CREATE TRIGGER expected_vm_switched AFTER UPDATE OF power ON vm BEGIN
   UPDATE expected_vm SET resumes = 0, is_held = is_held AND new.power = 'off',
     is_used = is_used OR new.power = 'on' OR (state = 'restored' AND old.power = 'on') WHERE vm = new.id;
@@ -747,9 +755,10 @@ CREATE TABLE vm_backup (
   frozen_ms INTEGER NOT NULL DEFAULT 0, duration_ms INTEGER NOT NULL DEFAULT 0, protected INTEGER NOT NULL DEFAULT 0,
   verified_at_ms INTEGER NOT NULL DEFAULT 0, damage TEXT NOT NULL DEFAULT '', deleter TEXT NOT NULL DEFAULT '',
   spec TEXT NOT NULL
-) STRICT;
+, vm_deleted_at_ms INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
 CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
+CREATE INDEX vm_backup_of_deleted_vm ON vm_backup (policy, vm_deleted_at_ms, id) WHERE vm_deleted_at_ms > 0;
 CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
 CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);

@@ -269,8 +269,11 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     expect(page.locator("dialog [type=submit]")).to_be_disabled()
     page.keyboard.press("Escape")
     choose(line, "Edit…")
-    submit(page, tags="gold", window="2h")
-    assert node.call("GET", "/v1/backup-policies/nightly") == created | {"tags": ["gold"], "window": "2h"}
+    expect(page.locator("dialog [name=keep_inherited]")).to_have_count(0)
+    changes = {"window": "2h", "keep_deleted": "90d"}
+    submit(page, tags="gold", **changes)
+    assert node.call("GET", "/v1/backup-policies/nightly") == created | changes | {"tags": ["gold"]}
+    expect(line).to_contain_text("deleted VMs: kept for 90d")
 
     press(line, "Run now…")
     submit(page)

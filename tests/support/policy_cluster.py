@@ -9,7 +9,7 @@ from girginosvm.features.backup_destination.commands import StoreDestination
 from girginosvm.features.backup_policy.commands import SetBackupPolicy
 from girginosvm.features.backup_policy.plan import Step, active_policies, plan_steps
 from girginosvm.features.center_backup.reports import ArchiveFacts, ReportCenterBackup
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.reports import ReportVm
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_backup import reports
@@ -44,6 +44,14 @@ class PolicyCluster:
         vm = self.engine.run(CreateVm(name=name, node=NODE, memory_mb=64, **ids, **options))["vm"]
         self.engine.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=1))
         return str(vm)
+
+    def delete_vm(self, vm: str) -> None:
+        self.engine.run(DestroyVm(vm=vm, force=True, purge=True))
+        self.report_gone(vm)
+
+    def report_gone(self, vm: str) -> None:
+        generation = self.value("SELECT generation FROM vm WHERE id = ?", vm)
+        self.engine.run(ReportVm(vm=vm, node=NODE, state="gone", observed_generation=generation))
 
     def set(self, name: str = "nightly", **options: Any) -> Any:
         return self.engine.run(SetBackupPolicy(name=name, **({"destination": self.destination} | options)))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from girginosvm.features.backup_policy.commands import RemoveBackupPolicy, RunBackupPolicy, SetBackupPolicy
 from girginosvm.features.vm.commands import DestroyVm
 from tests.support.log_recorder import LogRecorder
-from tests.support.policy_cluster import MINUTE_MS, PolicyCluster
+from tests.support.policy_cluster import DAY_MS, MINUTE_MS, PolicyCluster
 from tests.support.recorded_restore_tests import record_restore_tests
 from tests.support.recorded_vm_changes import settle
 
@@ -27,3 +27,16 @@ def record_backup_policies(log: LogRecorder) -> None:
     log.run(RemoveBackupPolicy(policy="nightly"))
     log.run(DestroyVm(vm=vm, force=True, purge=True))
     settle(log, vm, "gone")
+
+
+def record_expired_backups(log: LogRecorder) -> None:
+    cluster = PolicyCluster(log.engine, "of-deleted")
+    vm = cluster.create_vm("expiring")
+    cluster.set(vms=(vm,), cron="@yearly", keep_deleted="1d")
+    log.run(RunBackupPolicy(policy="nightly"))
+    cluster.work()
+    cluster.delete_vm(vm)
+    cluster.wait(DAY_MS)
+    log.run(RunBackupPolicy(policy="nightly"))
+    cluster.work()
+    assert cluster.column("SELECT id FROM vm_backup WHERE vm = ?", vm) == []

@@ -64,7 +64,7 @@ from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
-from tests.support.recorded_backup_policies import record_backup_policies
+from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
@@ -108,6 +108,7 @@ def record_log(engine: Engine) -> None:
         record_center_backups,
         record_recovery_keys,
         record_expiry,
+        record_expired_backups,
         record_cluster_restore,
     )
     for record_section in sections:

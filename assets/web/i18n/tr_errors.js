@@ -572,6 +572,7 @@ export default {
   "the guest has stopped while it was booting": "konuk açılırken durdu",
   "cancelled because the host is shutting down": "sunucu kapandığı için iptal edildi",
   "--boot-timeout has no effect without --boot": "--boot olmadan --boot-timeout etkisizdir",
+  "{value} is neither forever nor a duration from 1d to 3650d, such as 90d": "{value} geçersiz: forever ya da 1d ile 3650d arasında bir süre (örneğin 90d) olmalı",
   "{value} is neither off nor a duration from 1m to 365d, such as 30d": "{value} geçersiz: off ya da 1m ile 365d arasında bir süre (örneğin 30d) olmalı",
   "{probe} is not a valid probe: use tcp:PORT with a port from 1 to 65535, agent or off": "{probe} geçerli bir yoklama değil: 1 ile 65535 arasında bir portla tcp:PORT, agent ya da off kullanın",
   "cannot read the load: node {name}, which measures it, is unreachable": "yük okunamıyor: ölçümü yapan {name} düğümüne erişilemiyor",

@@ -5,7 +5,17 @@ from typing import Any, Final
 from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup_policy import commands, queries, records, restore_tests, schema, status, steps, windows
+from girginosvm.features.backup_policy import (
+    commands,
+    deleted_vms,
+    queries,
+    records,
+    restore_tests,
+    schema,
+    status,
+    steps,
+    windows,
+)
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -32,6 +42,7 @@ MANIFEST: Final = Feature(
         steps.CloseBackupWindow,
         steps.AttemptPolicyBackup,
         steps.ApplyRetention,
+        deleted_vms.ExpireBackups,
         restore_tests.AttemptRestoreTest,
     ),
     schema=schema.CHANGES,
@@ -42,7 +53,7 @@ MANIFEST: Final = Feature(
             destination=Block(
                 phrase("these backup policies use it"), hint="girginosvm backup policy list", named_by="name"
             ),
-            restore=Call(windows.abandon_windows),
+            restore=Call(windows.reset_after_restore),
         ),
         Holding("backup_attempt", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
     ),

@@ -17,7 +17,7 @@ from girginosvm.features.backup_policy import windows
 from girginosvm.features.backup_policy.queries import BackupPolicy, PolicyRef, describe
 from girginosvm.features.backup_policy.records import RESOURCE, Policy, Selection, Settings, find_policy, get_policy
 from girginosvm.features.backup_policy.retention import Retention
-from girginosvm.features.restore_pause import is_paused
+from girginosvm.features.restore_pause import is_paused, restored_at_index
 from girginosvm.features.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.service import get_vm
@@ -29,6 +29,8 @@ _MIN_WINDOW_S: Final = 60
 _MAX_WINDOW_S: Final = 7 * 86_400
 _MIN_TEST_INTERVAL_S: Final = 60
 _MAX_TEST_INTERVAL_S: Final = 365 * 86_400
+_MIN_KEEP_DELETED_S: Final = 86_400  # this also refuses 6m, which could be meant as months
+_MAX_KEEP_DELETED_S: Final = 3650 * 86_400
 _DEFAULTS: Final = Settings(
     selection=Selection(),
     cron="0 1 * * *",
@@ -58,13 +60,14 @@ def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
     examples=(
         'girginosvm backup policy set nightly --destination s3-prod --all --center --cron "0 1 * * *"',
         "girginosvm backup policy set nightly --keep-daily 14 --window 4h --bandwidth 200",
+        "girginosvm backup policy set nightly --keep-deleted 90d",
         "girginosvm backup policy set nightly --no-enabled",
     ),
 )
 class SetBackupPolicy(Command, frozen=True, kw_only=True):
     """What is left out stays as it is. --all, --project, --tag and --vm together replace the selection of VMs. A new
-    policy without any --keep option keeps 7 daily and 4 weekly backups. Old backups of a VM are deleted only after the
-    policy has made a new one of it."""
+    policy without any number of backups to keep has 7 daily and 4 weekly ones. Old backups of a VM that exists are
+    deleted only after the policy has made a new one of it."""
 
     name: Annotated[Name, field("Name of the policy.")]
     destination: Annotated[
@@ -96,6 +99,13 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
     keep_daily: Annotated[_Count | None, field("Keep the newest backup of this many days.")] = None
     keep_weekly: Annotated[_Count | None, field("Keep the newest backup of this many weeks.")] = None
     keep_monthly: Annotated[_Count | None, field("Keep the newest backup of this many months.")] = None
+    keep_deleted: Annotated[
+        str,
+        field("How long backups stay after their VM is deleted: 1d to 3650d, or forever (at first).", max_length=40),
+    ] = ""
+    keep_inherited: Annotated[
+        bool | None, field("Keep all backups from before the last restore of the center. Each restore sets this.")
+    ] = None
     restore_test: Annotated[
         str, field("How often a backup of each VM is booted, from 1m to 365d, or off. At first: 30d.", max_length=40)
     ] = ""
@@ -120,11 +130,22 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
                 old.next_ms if old and is_on_schedule else _first_time_ms(tx, settings.cron),
             ),
         )
+        self._update_deletions(tx, old, settings)
         if old is not None and old.settings.enabled and not settings.enabled:
             _stop(tx, self.name)
         kind = "backup.policy-changed" if old else "backup.policy-added"
-        tx.event(kind, RESOURCE, self.name, event_text(kind, name=self.name), settings=msgspec.to_builtins(settings))
-        return describe(tx, get_policy(tx, self.name))
+        policy = describe(tx, get_policy(tx, self.name))
+        logged = msgspec.to_builtins(settings) | {"keep_inherited": policy.keep_inherited}
+        tx.event(kind, RESOURCE, self.name, event_text(kind, name=self.name), settings=logged)
+        return policy
+
+    def _update_deletions(self, tx: Tx, old: Policy | None, settings: Settings) -> None:
+        """A change deletes nothing before the next window, so that there is time to correct it."""
+        if self.keep_inherited is not None:
+            index = restored_at_index(tx) if self.keep_inherited else 0
+            tx.execute("UPDATE backup_policy SET inherited_index = ? WHERE name = ?", (index, self.name))
+        if old and (self.keep_inherited is not None or old.settings.keep_deleted_ms != settings.keep_deleted_ms):
+            tx.execute("UPDATE backup_policy SET deleted_before_ms = 0 WHERE name = ?", (self.name,))
 
     def _check_new(self, tx: Tx) -> None:
         if not self.destination:
@@ -143,6 +164,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             retention=self._retention(old.settings.retention if old else None),
             enabled=before.enabled if self.enabled is None else self.enabled,
             restore_test_ms=_restore_test_ms(self.restore_test) if self.restore_test else before.restore_test_ms,
+            keep_deleted_ms=_keep_deleted_ms(self.keep_deleted) if self.keep_deleted else before.keep_deleted_ms,
         )
 
     def _selection(self, tx: Tx, selection: Selection) -> Selection:
@@ -204,6 +226,15 @@ def _restore_test_ms(text: str) -> int:
     if not _MIN_TEST_INTERVAL_S <= (seconds := _seconds(text)) <= _MAX_TEST_INTERVAL_S:
         detail = phrase("{value} is neither off nor a duration from 1m to 365d, such as 30d", value=repr(text))
         raise _invalid("/restore_test", detail)
+    return 1000 * seconds
+
+
+def _keep_deleted_ms(text: str) -> int:
+    if text.strip().lower() == "forever":
+        return 0
+    if not _MIN_KEEP_DELETED_S <= (seconds := _seconds(text)) <= _MAX_KEEP_DELETED_S:
+        detail = phrase("{value} is neither forever nor a duration from 1d to 3650d, such as 90d", value=repr(text))
+        raise _invalid("/keep_deleted", detail)
     return 1000 * seconds
 
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.core.backup.jobs import MAX_LONG_JOBS
 from girginosvm.features.backup_policy import selection
+from girginosvm.features.backup_policy.deleted_vms import ExpireBackups, expired_backups
 from girginosvm.features.backup_policy.records import CENTER, Policy, all_policies
 from girginosvm.features.backup_policy.steps import (
     ApplyRetention,
@@ -19,7 +20,7 @@ from girginosvm.features.vm_backup import runs
 from girginosvm.features.vm_backup.records import BackupRun
 from girginosvm.state.records import Database
 
-Step = OpenBackupWindow | CloseBackupWindow | AttemptPolicyBackup | ApplyRetention
+Step = OpenBackupWindow | CloseBackupWindow | AttemptPolicyBackup | ApplyRetention | ExpireBackups
 
 # One backup more than can run, so that a free worker finds the next one. The other VMs stay free for their users.
 MAX_REQUESTED: Final = MAX_LONG_JOBS + 1
@@ -41,6 +42,8 @@ def plan_steps(db: Database, policies: list[Policy], node: str, now_ms: int) -> 
     steps: list[Step] = list(_retentions(db, policies, node))
     for policy in policies:
         steps += _window_steps(db, policy, node, now_ms, delay_ms=nodes.index(node) * TURN_MS)
+        if node == nodes[0] and expired_backups(db, policy):
+            steps.append(ExpireBackups(policy=policy.name, node=node))
     return steps + _vm_backups(db, [policy for policy in policies if policy.is_open(now_ms)], node, now_ms)
 
 

@@ -23,7 +23,8 @@ PolicyRef = Annotated[str, field("Name of the backup policy.", resource="backup-
 class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `waiting` for ``next_at``, `running` until ``ends_at``, `disabled`, or `paused` after a restore of the
     center. ``vms``: the single VMs that it names, as project/name. ``restore_test``: the time between two
-    restore tests of a VM, or `off`.
+    restore tests of a VM, or `off`. ``keep_deleted``: how long backups outlive the deletion of their VM, or `forever`.
+    ``keep_inherited``: it deletes no backup from before the last restore of the center.
     ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty."""
 
     name: str
@@ -41,6 +42,8 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     keep_daily: int
     keep_weekly: int
     keep_monthly: int
+    keep_deleted: str
+    keep_inherited: bool
     restore_test: str
     enabled: bool
     next_at: str | None
@@ -93,6 +96,8 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
         keep_daily=settings.retention.daily,
         keep_weekly=settings.retention.weekly,
         keep_monthly=settings.retention.monthly,
+        keep_deleted=_format_duration(settings.keep_deleted_ms // 1000) or "forever",
+        keep_inherited=bool(policy.inherited_index),
         restore_test=_format_duration(settings.restore_test_ms // 1000) or "off",
         enabled=settings.enabled,
         next_at=rfc3339(policy.next_ms) if state in ("waiting", "running") else None,

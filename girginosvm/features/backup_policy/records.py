@@ -37,6 +37,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     retention: Retention
     enabled: bool
     restore_test_ms: int = 30 * 86_400_000  # between two restore tests of a VM; 0: none
+    keep_deleted_ms: int = 0  # how long backups outlive the deletion of their VM; 0: for ever
 
 
 class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_json": "settings"}):
@@ -51,11 +52,18 @@ class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_jso
     ends_ms: int  # when the present window ends; 0 if none is open
     expected_ms: int  # when the last window began that has ended or was missed
     result: str  # of that window
+    deleted_before_ms: int  # the backups of VMs that were deleted before this have expired; set when a window opens
+    inherited_index: int  # log index of a restore of the center, as long as the backups from before it are kept
 
     @cached_property
     def settings(self) -> Settings:
         """The decoded settings."""
         return msgspec.json.decode(self.settings_json, type=Settings)
+
+    @property
+    def spared_index(self) -> int:
+        """The log index up to which it deletes no backup: those are of a former policy, or are inherited."""
+        return max(self.created_index, self.inherited_index)
 
     def is_open(self, now_ms: int) -> bool:
         """Whether backups may be requested."""

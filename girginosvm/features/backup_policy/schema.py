@@ -26,4 +26,12 @@ CREATE INDEX backup_attempt_vm ON backup_attempt (vm);
 """,
         level=3,
     ),
+    SchemaChange(
+        2,
+        """
+ALTER TABLE backup_policy ADD COLUMN deleted_before_ms INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE backup_policy ADD COLUMN inherited_index INTEGER NOT NULL DEFAULT 0;
+""",
+        level=3,
+    ),
 )

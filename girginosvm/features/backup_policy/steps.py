@@ -188,7 +188,7 @@ def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> No
         backup
         for backup in backups_of(tx, vm)
         if (backup.policy, backup.destination, backup.deleter) == (policy.name, policy.destination, "")
-        and backup.created_index > policy.created_index
+        and backup.created_index > policy.spared_index
     ]
     new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
     candidates = [Candidate(backup.id, backup.taken_at_ms, bool(backup.damage), backup.protected) for backup in own]
@@ -200,7 +200,7 @@ def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> No
 def _delete_center_backups(tx: Tx, policy: Policy, new: str) -> None:
     condition = "policy = ? AND destination = ? AND state = 'ready' AND created_index > ?"
     own = {
-        row.id: row for row in select_backups(tx, condition, policy.name, policy.destination, str(policy.created_index))
+        row.id: row for row in select_backups(tx, condition, policy.name, policy.destination, str(policy.spared_index))
     }
     candidates = [Candidate(backup.id, backup.taken_at_ms) for backup in own.values()]
     for backup in expired(candidates, policy.settings.retention, new)[:MAX_DELETIONS]:

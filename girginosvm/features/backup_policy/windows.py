@@ -10,9 +10,11 @@ from girginosvm.state.tx import Tx
 
 
 def open_window(tx: Tx, policy: Policy, ends_ms: int) -> None:
-    """Let every selected VM get a new backup until that time."""
+    """Let every selected VM get a new backup until that time, and let the backups of deleted VMs expire."""
+    keep_ms = policy.settings.keep_deleted_ms
     tx.execute(
-        "UPDATE backup_policy SET opened_ms = ?, ends_ms = ? WHERE name = ?", (tx.log_time_ms, ends_ms, policy.name)
+        "UPDATE backup_policy SET opened_ms = ?, ends_ms = ?, deleted_before_ms = ? WHERE name = ?",
+        (tx.log_time_ms, ends_ms, tx.log_time_ms - keep_ms if keep_ms else 0, policy.name),
     )
     text = event_text("backup.policy-started", name=policy.name, time=rfc3339(ends_ms))
     tx.event("backup.policy-started", RESOURCE, policy.name, text)
@@ -45,9 +47,9 @@ def close_window(tx: Tx, policy: Policy, *, missing_vms: int, lacks_center: bool
     _record_result(tx, policy, "done" if is_complete else "incomplete", policy.opened_ms)
 
 
-def abandon_windows(tx: Tx, _: str) -> None:
-    """Close all windows without a result, after a restore of the center."""
-    tx.execute("UPDATE backup_policy SET ends_ms = 0")
+def reset_after_restore(tx: Tx, _: str) -> None:
+    """Close all windows without a result, and keep the present backups: the original cluster may still list them."""
+    tx.execute("UPDATE backup_policy SET ends_ms = 0, deleted_before_ms = 0, inherited_index = ?", (tx.index,))
 
 
 def _record_result(tx: Tx, policy: Policy, result: str, began_ms: int) -> None:

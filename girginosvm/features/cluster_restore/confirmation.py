@@ -32,7 +32,8 @@ class ConfirmRestore(Command, frozen=True, kw_only=True):
     """Without `--confirm`, the command line changes nothing: it lists the VMs that are missing, new or changed since
     the backup, and the users and API tokens that work again. The confirmation frees the names and addresses of the
     missing VMs, starts the VMs that are listed with `starts`, and resumes schedules and backup policies. Automatic
-    failover stays off until `ha arm`."""
+    failover stays off until `ha arm`. A policy deletes no backup from before the restore until
+    `backup policy set NAME --no-keep-inherited`."""
 
     confirm: Annotated[bool, field("Accept the result of the restore.")] = False
 

@@ -122,10 +122,15 @@ def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> V
     summary="List backups of VMs, newest first",
     response=VmBackups,
     positionals=("vm",),
-    examples=("girginosvm vm backup list web01", "girginosvm vm backup list --filter destination=s3-prod"),
+    examples=(
+        "girginosvm vm backup list web01",
+        "girginosvm vm backup list --filter destination=s3-prod",
+        "girginosvm vm backup list --filter vm_exists=false",
+    ),
 )
 class ListVmBackups(ListQuery, frozen=True, kw_only=True):
-    """Backups stay when their VM is deleted. `backup scan` adds those that only a destination has."""
+    """Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `backup scan` adds those that
+    only a destination has."""
 
     vm: Annotated[
         str, field("VM, also a deleted one, by name, project/name or ID; empty: all VMs.", max_length=127)

@@ -36,6 +36,7 @@ class StoredBackup(Record, frozen=True, kw_only=True, rename={"spec_json": "spec
     verified_at_ms: int = 0
     damage: str = ""  # what a verification has found
     deleter: str = ""  # the node that is deleting it
+    vm_deleted_at_ms: int = 0  # when a user deleted its VM; 0 if that exists, or was lost
     spec_json: str
 
     @property

@@ -65,4 +65,22 @@ CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 """,
         level=3,
     ),
+    # Only a deletion that was requested counts. A VM that went with its node, or is missing since a restore of the
+    # center, has nothing left but its backups.
+    SchemaChange(
+        3,
+        """
+ALTER TABLE vm_backup ADD COLUMN vm_deleted_at_ms INTEGER NOT NULL DEFAULT 0;
+CREATE INDEX vm_backup_of_deleted_vm ON vm_backup (policy, vm_deleted_at_ms, id) WHERE vm_deleted_at_ms > 0;
+CREATE TRIGGER backup_vm_deleted AFTER DELETE ON vm WHEN old.doomed <> '' BEGIN
+  UPDATE vm_backup SET vm_deleted_at_ms = (SELECT ifnull(max(finished_at_ms), 0) FROM operation
+    WHERE subject_id = old.id AND kind = 'vm.destroy' AND created_index > old.created_index
+    AND generation = old.generation) WHERE vm = old.id;
+END;
+CREATE TRIGGER backup_vm_returned AFTER INSERT ON vm BEGIN
+  UPDATE vm_backup SET vm_deleted_at_ms = 0 WHERE vm = new.id;
+END;
+""",
+        level=3,
+    ),
 )

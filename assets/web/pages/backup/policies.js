@@ -10,11 +10,12 @@ import { backupPage, detail, line } from "./backup_frame.js";
 
 const SELECTORS = ["projects", "tags", "vms"];
 const RULES = ["last", "daily", "weekly", "monthly"];
+const COUNTS = RULES.map((rule) => `keep_${rule}`);
 const FIELDS_BY_GROUP = {
   what: ["destination"],
   selection: ["all_vms", ...SELECTORS, "center"],
   window: ["cron", "window", "bandwidth_mib_s", "restore_test", "enabled"],
-  retention: RULES.map((rule) => `keep_${rule}`),
+  retention: [...COUNTS, "keep_deleted", "keep_inherited"],
 };
 const NEW_POLICY = {
   all_vms: true,
@@ -26,8 +27,9 @@ const NEW_POLICY = {
 };
 const EMPTY_POLICY = {
   ...Object.fromEntries(SELECTORS.map((name) => [name, []])),
-  ...Object.fromEntries(FIELDS_BY_GROUP.retention.map((name) => [name, 0])),
+  ...Object.fromEntries(COUNTS.map((name) => [name, 0])),
   bandwidth_mib_s: 0,
+  keep_deleted: "forever",
   restore_test: "30d",
   enabled: true,
 };
@@ -41,7 +43,7 @@ function formOf(policy, choices) {
       overrides[name] = { "x-form": { label: key, hint: key, group }, default: policy[name] };
     }
   overrides.destination.choices = choices;
-  return { groups: Object.keys(FIELDS_BY_GROUP), overrides };
+  return { groups: Object.keys(FIELDS_BY_GROUP), overrides, without: policy.keep_inherited ? [] : ["keep_inherited"] };
 }
 
 /** The values to send. One selector replaces the whole selection, so the unchanged ones go with it. */
@@ -131,8 +133,12 @@ function policyLine(policy) {
         t("policy.window", { window: policy.window }),
         policy.bandwidth_mib_s && `${number(policy.bandwidth_mib_s)} MiB/s`,
         retentionText(policy),
+        policy.keep_deleted === "forever"
+          ? t("policy.deleted.forever")
+          : t("policy.deleted", { time: policy.keep_deleted }),
         policy.restore_test !== "off" && t("policy.restore-test", { interval: policy.restore_test }),
       ),
+      policy.keep_inherited && detail(t("policy.inherited")),
       next && detail(next()),
       lastWindow(policy),
     ],

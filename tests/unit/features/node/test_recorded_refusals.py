@@ -12,6 +12,7 @@ from girginosvm.core.errors import WrongNode
 from girginosvm.features.arpguard.commands import ReportViolations
 from girginosvm.features.backup_check.reports import BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
 from girginosvm.features.backup_policy import steps as policy_steps
+from girginosvm.features.backup_policy.deleted_vms import ExpireBackups
 from girginosvm.features.backup_policy.restore_tests import AttemptRestoreTest
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
@@ -92,6 +93,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
     "OpenBackupWindow": lambda: policy_steps.OpenBackupWindow(policy="p", node=NODE),
     "CloseBackupWindow": lambda: policy_steps.CloseBackupWindow(policy="p", node=NODE, opened_ms=1, missing_vms=0),
+    "ExpireBackups": lambda: ExpireBackups(policy="p", node=NODE),
     "AttemptPolicyBackup": lambda: policy_steps.AttemptPolicyBackup(policy="p", node=NODE, vm="v"),
     "ApplyRetention": lambda: policy_steps.ApplyRetention(policy="p", node=NODE, vm="v"),
     "AttemptRestoreTest": lambda: AttemptRestoreTest(policy="p", node=NODE, vm="v"),

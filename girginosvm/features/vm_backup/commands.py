@@ -35,7 +35,8 @@ class RunVmBackup(Command, frozen=True, kw_only=True):
         str, field("Where the backup goes; empty: the only destination.", resource="destination", max_length=63)
     ] = ""
     bandwidth_mib_s: Annotated[
-        int, field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth")
+        int,
+        field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
     ] = 0
 
     def apply(self, tx: Tx) -> BackupStarted:

@@ -262,8 +262,9 @@ def test_invalid_value_is_named_with_its_option(line: str, message: str) -> None
         ("1.5g/s", 1536),
     ],
 )
-def test_bandwidth_accepts_a_unit(text: str, mib_s: int) -> None:
-    assert parse_line(f"vm migrate a --bandwidth {text}").parameters["bandwidth_mib_s"] == mib_s
+@pytest.mark.parametrize("command", ["vm migrate", "vm backup run", "backup policy set"])
+def test_bandwidth_accepts_a_unit(command: str, text: str, mib_s: int) -> None:
+    assert parse_line(f"{command} a --bandwidth {text}").parameters["bandwidth_mib_s"] == mib_s
 
 
 @pytest.mark.parametrize(

@@ -55,7 +55,11 @@ _HINTS: Final = {
     "Bug": "search the node's log for this reference: journalctl -u girginosvm",
 }
 # These codes need a better hint than their family has: a removed or isolated node does not recover by waiting.
-_HINTS_BY_CODE: Final = {"no-fresh-read": "to see which nodes are reachable: girginosvm quorum; then retry"}
+# A failed test of a destination writes no event.
+_HINTS_BY_CODE: Final = {
+    "no-fresh-read": "to see which nodes are reachable: girginosvm quorum; then retry",
+    "destination-failed": "girginosvm explain destination-failed",
+}
 
 
 class CliError(Exception):

@@ -75,3 +75,8 @@ def test_error_hint_depends_on_code_before_family() -> None:
     error = error_from_response(503, {"code": "no-fresh-read", "family": "Busy", "detail": "not in time"})
     assert "girginosvm quorum" in error.hint
     assert error_from_response(503, {"code": "starting", "family": "Busy"}).hint == "retry in a few seconds"
+
+
+def test_failed_test_of_a_destination_does_not_point_to_events_because_it_writes_none() -> None:
+    error = error_from_response(502, {"code": "destination-failed", "family": "HostFault", "detail": "Unauthorized"})
+    assert error.hint == "girginosvm explain destination-failed"

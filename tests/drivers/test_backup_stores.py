@@ -22,7 +22,7 @@ from girginosvm.backup.stores import destination as destination_module
 from girginosvm.backup.stores.files import PARTIAL_DIRECTORY
 from girginosvm.core.backup.destination_jobs import ReadHostKey, TryDestination
 from girginosvm.core.backup.destinations import FileMissing
-from girginosvm.core.errors import HostError
+from girginosvm.core.errors import HostError, Invalid
 from girginosvm.daemon.worker.jobs.destinations import read_host_key, try_destination
 from tests.support.backup_servers import KINDS, NEWEST_PROGRAMS, Moto, OpenSsh, Server, WebDav, run_server
 from tests.support.polling import poll_interval_s
@@ -168,6 +168,15 @@ def test_test_leaves_no_file_and_no_process(server: Server) -> None:
     assert own_rclones() == []
     with open_destination(server.spec(), retry_s=0) as destination:
         assert [name for name in destination.list_files("") if "test" in name] == []
+
+
+@on("local", "webdav", slow=("ftp", "sftp", "s3"))
+def test_test_refuses_a_place_without_the_backups(server: Server, impatient: Destination, top: str) -> None:
+    job = TryDestination(server.spec(), clusters=("other", top))
+    with pytest.raises(Invalid, match="does not have the backups"):
+        try_destination(job, lambda *_: None)
+    impatient.write(f"{top}/center/archive", b"data")
+    try_destination(job, lambda *_: None)
 
 
 @on("local", "ftp", slow=("sftp", "webdav", "s3"))

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from girginosvm.core.backup.destinations import MARKER_NAME
 from girginosvm.core.backup.recovery_keys import key_from_bytes, key_id
+from tests.integration.test_vm_backups import BackupNode
 from tests.support.node_cluster import StartNode, join
 from tests.support.node_processes import REPO, Node
 
@@ -49,6 +53,22 @@ def test_directory_is_added_tested_changed_and_removed(start_node: StartNode, tm
     assert cli(node, "destination", "rm", "old", "--yes").returncode == 0
     assert node.call("GET", DESTINATIONS)["items"] == []
     assert (share / MARKER_NAME).exists()
+
+
+@pytest.mark.parametrize("subject", ["vm", "center"])
+def test_new_path_is_refused_until_the_backups_are_there(subject: str, tmp_path: Path) -> None:
+    new = tmp_path / "new"
+    with BackupNode(tmp_path / "n1", tmp_path / "share") as node:
+        node.set_up()
+        if subject == "vm":
+            node.back_up(node.create_vm("web"))
+        else:
+            assert cli(node, "run", "--destination", "nas").returncode == 0
+        refused = cli(node, "destination", "set", "nas", "--path", new)
+        assert (refused.returncode, f"{new} does not have the backups" in refused.stderr) == (2, True)
+        assert (node.call("GET", f"{DESTINATIONS}/nas")["location"], new.exists()) == (str(node.share), False)
+        shutil.copytree(node.share, new, ignore=shutil.ignore_patterns(MARKER_NAME))
+        assert node.call("POST", f"{DESTINATIONS}/nas/settings", {"path": str(new)})["location"] == str(new)
 
 
 def test_key_is_shown_confirmed_rotated_and_removed(start_node: StartNode, tmp_path: Path) -> None:

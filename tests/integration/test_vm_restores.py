@@ -183,6 +183,15 @@ def test_options_that_contradict_each_other_are_refused(node: BackupNode, backup
     assert node.call("POST", f"/v1/vm-backups/{backup['id']}/restore", options)["code"] == "body-invalid"
 
 
+def test_restore_in_place_tells_a_deleted_vm_from_a_new_one_of_its_name(node: BackupNode) -> None:
+    backup = node.back_up(old := node.create_vm("reused", start=False))
+    node.finish("DELETE", f"/v1/vms/{old}", purge=True)
+    new = node.create_vm("reused", start=False)
+    refusal = node.call("POST", f"/v1/vm-backups/{backup['id']}/restore", {"replace": True})
+    node.finish("DELETE", f"/v1/vms/{new}", purge=True)
+    assert (refusal["code"], "another VM has its name" in refusal["detail"]) == ("vm-missing", True)
+
+
 def test_command_line_previews_all_options_and_asks_only_in_place(node: BackupNode, backup: Any) -> None:
     def run(*options: str) -> tuple[int, str]:
         command = (sys.executable, "-m", "girginosvm", "vm", "backup", "restore", backup["id"][:8], *options)

@@ -15,13 +15,17 @@ class TriedDestination(msgspec.Struct, frozen=True):
 
 
 class TryDestination(Job[TriedDestination], frozen=True):
-    """Write, list, read and delete a file. ``creates_marker``: give a directory its marker first."""
+    """Write, list, read and delete a file. ``creates_marker``: give a directory its marker first.
+
+    ``clusters``: refuse a place that has the directory of none of these clusters.
+    """
 
     function = "destinations.try_destination"
     has_low_priority = False
 
     destination: DestinationSpec
     creates_marker: bool = False
+    clusters: tuple[str, ...] = ()
 
 
 class HostKey(msgspec.Struct, frozen=True):

@@ -30,6 +30,10 @@ _NODE_TIMEOUT_S: Final = _JOB_TIMEOUT_S + _CATCH_UP_S + 2
 _POLL_S: Final = 0.05
 # The name of each type of host key in the files of OpenSSH.
 _KEY_FILES: Final = {"ssh-rsa": "rsa", "ssh-ed25519": "ed25519"}
+# The clusters that have intact backups at a destination. With a node as ?2, only those on its own disk.
+_CLUSTERS_SQL: Final = """SELECT cluster FROM vm_backup
+WHERE destination = ?1 AND ?2 IN ('', node) AND snapshot <> '' AND damage = ''
+UNION SELECT cluster FROM center_backup WHERE destination = ?1 AND ?2 IN ('', node) AND state = 'ready'"""
 
 
 async def add_destination(context: NodeContext, request: requests.AddDestination, actor: Actor) -> CheckedDestination:
@@ -51,7 +55,11 @@ async def set_destination(context: NodeContext, request: requests.SetDestination
     if not given:
         return await _describe(context, await _propose(spec), [])
     is_new_place = spec.path != old.path
-    return await _store(context, await _try_settings(context, spec, is_new_place), actor, is_new_place)
+    clusters: tuple[str, ...] = ()
+    if spec.location != old.location:  # at a mistyped place, checks and scans would take all backups for lost
+        node = context.node if old.kind == "local" and not old.shared else ""
+        clusters = tuple(await context.read(lambda reader: reader.column(_CLUSTERS_SQL, (old.id, node))))
+    return await _store(context, await _try_settings(context, spec, is_new_place, clusters), actor, is_new_place)
 
 
 async def check_destination(
@@ -95,13 +103,15 @@ def _given_fields(request: requests.DestinationFields) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-async def _try_settings(context: NodeContext, spec: DestinationSpec, is_new_place: bool) -> DestinationSpec:
+async def _try_settings(
+    context: NodeContext, spec: DestinationSpec, is_new_place: bool, clusters: tuple[str, ...] = ()
+) -> DestinationSpec:
     """Return the destination with what only this test finds out: the host key, and whether a directory is shared."""
     if spec.kind == "sftp" and " " not in spec.host_key:
         spec = msgspec.structs.replace(spec, host_key=await _confirmed_host_key(context, spec))
     if is_new_place:
         spec = msgspec.structs.replace(spec, shared=False)
-    tried = await _run(context, spec, TryDestination(spec, creates_marker=is_new_place))
+    tried = await _run(context, spec, TryDestination(spec, creates_marker=is_new_place, clusters=clusters))
     return msgspec.structs.replace(spec, shared=tried.is_shared)
 
 

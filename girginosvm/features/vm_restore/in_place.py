@@ -125,6 +125,12 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
     """Raises the reason if the VM is gone, or its node lacks the backup, the firmware or the space. Changes nothing."""
     spec, vm = backup.spec, find_vm(db, backup.vm)
     if vm is None:
+        if db.one("SELECT 1 FROM vm WHERE project = ? AND name = ?", (backup.project, backup.vm_name)):
+            raise NotFound(
+                "vm-missing",
+                phrase("the VM of this backup no longer exists, and another VM has its name {vm}", vm=backup.vm_name),
+                hint=phrase("leave out --replace, and name the new VM with --name"),
+            )
         raise NotFound(
             "vm-missing",
             phrase("there is no VM {vm}", vm=backup.vm_name),

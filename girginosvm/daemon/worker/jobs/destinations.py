@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
 from pathlib import Path
 from typing import Final
@@ -15,6 +16,7 @@ from girginosvm.backup.stores.rclone_settings import port_of
 from girginosvm.core.backup.destination_jobs import HostKey, ReadHostKey, TriedDestination, TryDestination
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.jobs import ReportProgress
+from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.phrases import phrase
 
 _TEST_BYTES: Final = 1024 * 1024
@@ -29,11 +31,26 @@ _KEY_ALGORITHMS: Final = (
 def try_destination(job: TryDestination, progress: ReportProgress) -> TriedDestination:
     """Do all that a backup does with files, without retries."""
     spec = job.destination
+    if job.clusters and not _has_backups(spec, job.clusters):
+        raise Invalid(
+            "destination-invalid",
+            phrase(
+                "{location} does not have the backups of destination {name}", location=spec.location, name=spec.name
+            ),
+            hint=phrase("copy the files there first; to begin at an empty place, add another destination"),
+        )
     is_shared = spec.kind == "local" and _prepare_directory(spec, creates_marker=job.creates_marker)
     with open_destination(spec, retry_s=0) as destination:
         if not _keeps_files(destination):
             raise destination_failed(spec.name, phrase("a file that was written there cannot be read back unchanged"))
     return TriedDestination(is_shared)
+
+
+def _has_backups(spec: DestinationSpec, clusters: tuple[str, ...]) -> bool:
+    if spec.kind == "local":  # it may have no marker yet, and must not get one if it is refused
+        return any(os.path.isdir(Path(spec.path, cluster)) for cluster in clusters)
+    with open_destination(spec, retry_s=0) as destination:
+        return not set(clusters).isdisjoint(destination.list_directories(""))
 
 
 def _prepare_directory(spec: DestinationSpec, *, creates_marker: bool) -> bool:

@@ -41,6 +41,7 @@ from girginosvm.hypervisor.vm_drivers import (
     FirmwareStates,
     GuestAgents,
     GuestProbes,
+    Overlays,
     Snapshots,
     Usage,
 )
@@ -412,6 +413,7 @@ class Host(Protocol):
     devices: Devices
     snapshots: Snapshots
     disk_exports: DiskExports
+    overlays: Overlays
     firmware: FirmwareStates
     guest_agents: GuestAgents
     guest_probes: GuestProbes

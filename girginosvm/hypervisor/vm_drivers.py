@@ -178,6 +178,24 @@ class GuestProbes(Protocol):
         ...
 
 
+class Overlays(Protocol):
+    """qcow2 files that get what they lack from a source, which is the address of an NBD export."""
+
+    async def attach(self, vm: str, path: str, source: str) -> None:
+        """Base a disk on its source, which need not answer now. Each process does this before it starts the VM."""
+        ...
+
+    async def pull(self, vm: str, path: str, on_progress: Callable[[float], None]) -> None:
+        """Return when an attached disk stands alone, durably. The VM may start and stop meanwhile, and is resumed if a
+        read has paused it. ``on_progress`` gets the part of the disk that was passed, from 0 to 1. Raises HostError if
+        the source fails or the pool is full; the next call continues."""
+        ...
+
+    def forget(self, vm: str) -> None:
+        """Undo what ``attach`` has done in this process. The disks stay as they are."""
+        ...
+
+
 class Usage(Protocol):
     """The load of this host and of its VMs."""
 

@@ -21,6 +21,7 @@ SINGLE_NODE_FILES = (
     "channel_process.py",
     "closed_interfaces.py",
     "daily.py",
+    "live_pull.py",
     "local_files.py",
     "examine_adopted.py",
     "file_users.py",

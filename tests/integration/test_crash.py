@@ -27,6 +27,7 @@ from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
+from tests.integration.test_live_restores import LIVE_RESTORE_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
 from tests.integration.test_migration import MIGRATION_FAILPOINTS
 from tests.integration.test_networks import NETWORK_FAILPOINTS
@@ -97,6 +98,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *FREEZE_FAILPOINTS,
         *BACKUP_FAILPOINTS,
         *VM_RESTORE_FAILPOINTS,
+        *LIVE_RESTORE_FAILPOINTS,
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
         *JOIN_FAILPOINTS,

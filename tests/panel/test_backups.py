@@ -116,11 +116,14 @@ def test_vm_is_backed_up_and_restored(open_panel: Any, node: BackupNode) -> None
 
     node.write(vm, "a mistake")
     press(line, "Restore…")
+    page.get_by_label("Start at once").check()
+    expect(page.locator("dialog pre").first).to_contain_text("--live")
     submit(page)
     expect_toast(page, "shop-restored was restored.")
     assert (content_of(node, "shop-restored"), content_of(node, "shop")) == ("the first order", "a mistake")
     choose(line, "Restore in place…")
     expect(page.locator("dialog [type=submit]")).to_be_disabled()
+    expect(page.locator("dialog [name=live]")).to_have_count(0)
     submit(page, typed="shop")
     expect_toast(page, "shop was restored.")
     assert content_of(node, "shop") == "the first order"

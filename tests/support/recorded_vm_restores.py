@@ -32,6 +32,11 @@ def record_vm_restores(log: LogRecorder, backup: str) -> None:
     log.expect_refusal("name-taken", RestoreBackup(backup=backup))
     copy = begin(name="saved-copy", node=NODE)
     log.run(ReportTask(**copy, problem_code="backup-damaged", problem="a chunk is missing"))
-    log.run(DestroyVm(vm=vm, purge=True, force=True))
-    for each in (copy["vm"], vm):
+    live = begin(name="live-copy", node=NODE, live=True)
+    log.run(ReportRestoredDisks(**live, user_data="sealed:1:x"))
+    log.run(ReportTask(**live, problem_code="volume-failed", problem="the task is started again"))
+    log.expect_refusal("vm-busy", DestroyVm(vm=live["vm"], force=True))
+    for each in (live["vm"], vm):
+        log.run(DestroyVm(vm=each, purge=True, force=True))
+    for each in (copy["vm"], live["vm"], vm):
         confirm(each, "gone")

@@ -302,6 +302,8 @@ export default {
   "says.step.saving-memory": "bellek kaydediliyor",
   "says.step.cancelling": "iptal ediliyor",
   "says.step.restoring": "yedekteki diskler yazılıyor",
+  "says.step.restoring-live": "sanal makine çalışabilir; disklerinin kalanı yedekten kopyalanıyor",
+  "says.step.restore-damaged": "yedek hasarlı; sanal makine, hasarlı bir bölümü okuyana kadar çalışabilir",
   "says.step.restore-queued": "bu düğümdeki başka bir geri yüklemenin bitmesi bekleniyor",
   "says.level.all": "erişilebilen ve oy veren tüm düğümler özellik düzeyi {level} destekliyor",
   "says.level.passed-over": "uzun süredir erişilemediği için dikkate alınmayanlar: {names}",

@@ -431,6 +431,7 @@ export default {
   "title.backup-cancelled": "Yedekleme iptal edildi",
   "title.backup-scratch-full": "Havuzda yedekleme için yeterli alan yok",
   "title.backup-damaged": "Yedek hasarlı",
+  "title.live-restore-refused": "Yedek canlı olarak geri yüklenemiyor",
   "title.restore-test-failed": "Geri yüklenen konuk açılmadı",
   "title.repository-locked": "Yedek deposu kilitli",
   "title.repository-key-wrong": "Kurtarma anahtarı yedek deposunu açmıyor",

@@ -73,6 +73,7 @@ class StoredDisk:
         if chunks is None or not chunks.has_fixed_chunks:
             raise errors.entry_missing(name)
         self.size_bytes = chunks.size_bytes
+        self.chunk_bytes = chunks.chunk_bytes
         self._reader = reader
         self._name = name
         self._chunks = chunks
@@ -105,6 +106,11 @@ class StoredDisk:
                 parts.append(self._read_chunk(chunk)[start : start + count])
             offset += count
         return b"".join(parts)
+
+    def require_chunks(self) -> None:
+        """Raise ``backup-damaged`` if a chunk is not in the index. No chunk is read."""
+        for number in self._data_chunks(range(len(self._chunks))):
+            self._locate(number)
 
     def copy(self, write: Write, on_progress: OnProgress | None = None) -> None:
         """Pass all chunks that are not zeros to ``write``, from several threads and not in order.

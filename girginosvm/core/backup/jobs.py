@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any, ClassVar, Final, Generic, NamedTuple, NoReturn, TypeVar, get_args, get_origin
 
 import msgspec
@@ -91,12 +91,18 @@ class Workers:
     @contextlib.asynccontextmanager
     async def serve(self, job: Job[R], *, operation: str | None = None) -> AsyncIterator[Served[R]]:
         """Start the job, enter the block when it is ready, and end it when the block is left."""
+        with self.measure(operation) as progress:
+            async with self._start(job, progress) as served:
+                yield served
+
+    @contextlib.contextmanager
+    def measure(self, operation: str | None) -> Iterator[ReportProgress]:
+        """Let an operation show the progress that is reported during the block."""
         meter = TransferMeter(self._clock)
         if operation:
             self._meters[operation] = meter
         try:
-            async with self._start(job, meter.record) as served:
-                yield served
+            yield meter.record
         finally:
             if operation and self._meters.get(operation) is meter:
                 del self._meters[operation]

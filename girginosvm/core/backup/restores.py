@@ -18,7 +18,10 @@ class TargetDisk(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RestoreDisks(Job[dict[str, bytes]], frozen=True, kw_only=True):
-    """Writes and flushes ``disks``. The result has the content of those ``files`` that the backup has."""
+    """Writes and flushes ``disks``. The result has the content of those ``files`` that the backup has.
+
+    With ``only_zeros`` the data is left out. qcow2 files get marks for the zeros, so that no backing file is asked.
+    """
 
     function = "restore.restore_disks"
 
@@ -26,3 +29,4 @@ class RestoreDisks(Job[dict[str, bytes]], frozen=True, kw_only=True):
     snapshot: str
     disks: tuple[TargetDisk, ...]
     files: tuple[str, ...]
+    only_zeros: bool = False

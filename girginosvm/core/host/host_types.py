@@ -103,6 +103,7 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     tuning: Tuning | None = None  # with dedicated cores
     cpu_model: str = ""  # empty: that of the existing definition, else the host's processor
     machine_type: str = ""  # empty: that of the existing definition, else the newest
+    pauses_on_disk_errors: bool = False  # instead of passing them to the guest
 
     @property
     def drives(self) -> tuple[DiskSpec, ...]:

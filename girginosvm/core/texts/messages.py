@@ -37,6 +37,8 @@ MESSAGES: Final = {
     "step.creating-disk": "creating the disk",
     "step.disk-on-both-nodes": "preparing the disk on both nodes",
     "step.saving-memory": "saving the memory",
+    "step.restoring-live": "the VM can run; copying the rest of its disks from the backup",
+    "step.restore-damaged": "the backup is damaged; the VM can run until it reads a damaged part",
     "step.restoring": "writing the disks of the backup",
     "step.restore-queued": "waiting until another restore on this node has ended",
     "step.cancelling": "cancelling",

@@ -32,7 +32,6 @@ def request_test(tx: Tx, backup: str, timeout_s: int = DEFAULT_TIMEOUT_S) -> bac
     vm, restore, _ = create_vm(tx, row, RestoreRequest(backup=backup, name=name, is_isolated=True))
     task = RestoreTestTask(**asdict(restore), timeout_s=timeout_s, expects_agent=had_agent(tx, row))
     operation = tasks.start_task(tx, vm, task).operation
-    backups.hold_backup(tx, backup, operation)
     store_attempt(tx, row, is_postponed=False)
     text = event_text("vm.restore-test-asked", name=row.vm_name, backup=backup)
     tx.event("vm.restore-test-asked", "vm", row.vm, text, backup=backup, temporary_vm=vm.id)

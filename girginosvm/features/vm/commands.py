@@ -36,6 +36,7 @@ from girginosvm.features.vm.service import (
     request_change,
     save_placement,
 )
+from girginosvm.features.vm.tasks import require_complete_disks
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -333,6 +334,8 @@ class DestroyVm(Command, frozen=True, kw_only=True):
             raise Conflict(
                 "vm-doomed", phrase("VM {name} is already being deleted together with its disks", name=row.name)
             )
+        if not self.purge:
+            require_complete_disks(tx, row)
         unmanaged_disk = tx.one("SELECT path FROM vm_disk WHERE vm = ? AND pool = '' ORDER BY n LIMIT 1", (self.vm,))
         if self.purge and unmanaged_disk is not None:
             raise SafetyCheckFailed(

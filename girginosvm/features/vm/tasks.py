@@ -38,6 +38,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     pauses_guest: ClassVar[bool] = False
     has_handler: ClassVar[bool] = True  # false if the task of another VM ends this one
     runs_beside_backup: ClassVar[bool] = False  # true if it leaves the disks alone
+    has_incomplete_disks: ClassVar[bool] = False  # true if the guest has to pause when a read fails
     is_cancellable: ClassVar[bool] = False  # by a user or a power-off; the deletion of its VM ends every task
     ends_with_power_off: ClassVar[bool] = True  # false if only a user can cancel it
 
@@ -49,6 +50,9 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     def waiting_vm(self) -> str:
         """The other VM whose task ends with this one, or an empty text."""
         return ""
+
+    def begin(self, tx: Tx, operation: str) -> None:
+        """Record what belongs to the task's operation. A task gets a new one when its VM joins another cluster."""
 
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
         """Record what the node could not remove after the work, so that it is deleted later or a user can do that."""
@@ -105,6 +109,15 @@ def require_no_task(tx: Tx, row: Vm) -> None:
         raise _busy(row, kind)
 
 
+def require_complete_disks(tx: Tx, row: Vm) -> None:
+    """Raise Conflict ``vm-busy`` if the disks of a VM are of no use without its task, so that they cannot be kept."""
+    stored = _find_task(tx, row.id)
+    if stored is not None and decode_task(stored).has_incomplete_disks:
+        detail = phrase("cannot keep the disks of VM {name}: its live restore has not ended", name=row.name)
+        hint = phrase("wait for its end, or use --purge, which also deletes what the guest has written")
+        raise Conflict("vm-busy", detail, hint=hint)
+
+
 def _busy(row: Vm, kind: str) -> Unavailable:
     detail = phrase("cannot change VM {name} yet: {kind} has not ended", name=row.name, kind=kind)
     return Unavailable("vm-busy", detail, hint="girginosvm operation list", retry_after_s=2)
@@ -148,6 +161,7 @@ def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
     )
     encoded = msgspec.json.encode(task).decode()
     tx.insert("vm_task", vm=row.id, created_index=tx.index, kind=task.kind, task=encoded, operation=operation)
+    task.begin(tx, operation)
     return OperationStarted(row.id, operation, row.node)
 
 

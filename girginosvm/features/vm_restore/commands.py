@@ -11,8 +11,9 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import rows, tasks
+from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_backup.service import BackupRef
-from girginosvm.features.vm_restore.new_vm import NewVmTask
+from girginosvm.features.vm_restore.new_vm import LiveTask, NewVmTask
 from girginosvm.features.vm_restore.request import RestoreRequest, RestoreStarted
 from girginosvm.features.vm_restore.service import start_restore
 from girginosvm.features.vm_restore.task import RestoreTask
@@ -37,16 +38,20 @@ TargetPool = Annotated[
 ]
 NetworkPair = Annotated[str, field("", max_length=127)]
 Start = Annotated[bool, field("Start the VM when it is restored.")]
+Live = Annotated[bool, field("Start the new VM at once; it reads from the backup until its disks are complete.")]
 
 
 def to_request(
-    backup: str, *, name: str, in_place: bool, node: str, pool: str, networks: tuple[str, ...], start: bool
+    backup: str, *, name: str, in_place: bool, node: str, pool: str, networks: tuple[str, ...], start: bool, live: bool
 ) -> RestoreRequest:
     """Return the request for these options. Raises Invalid if they contradict each other."""
     for option, value in (("name", name), ("node", node), ("networks", networks)):
         if in_place and value:
             detail = phrase("--replace keeps the name, the node and the networks of the VM")
             raise Invalid("body-invalid", detail, errors=(field_error(f"/{option}", detail),))
+    if in_place and live:
+        detail = phrase("--live creates a VM; to replace one, delete it first and keep its disks")
+        raise Invalid("body-invalid", detail, errors=(field_error("/live", detail),))
     replacements: dict[str, str] = {}
     for pair in networks:
         old, _, new = (part.strip().lower() for part in pair.partition("="))
@@ -54,7 +59,7 @@ def to_request(
             detail = phrase("expected OLD=NEW, once for each network, and not {value}", value=repr(pair))
             raise Invalid("body-invalid", detail, errors=(field_error("/networks", detail),))
     return RestoreRequest(
-        backup=backup, name=name, replace=in_place, node=node, pool=pool, networks=replacements, start=start
+        backup=backup, name=name, replace=in_place, node=node, pool=pool, networks=replacements, start=start, live=live
     )
 
 
@@ -72,13 +77,15 @@ def to_request(
     examples=(
         "girginosvm vm backup restore 5d0c9a1e --name web01-check",
         "girginosvm vm backup restore 5d0c9a1e --replace",
+        "girginosvm vm backup restore 5d0c9a1e --live",
         "girginosvm vm backup restore 5d0c9a1e --pool fast --network public=lan --start",
     ),
 )
 class RestoreBackup(Command, frozen=True, kw_only=True):
     """While the VM of the backup exists, this creates a copy with new addresses, switched off. A VM that was deleted
     gets its ID back, and its addresses if they are free. With `--replace` the VM runs until the new disks are complete,
-    is then powered off, and starts from them. If a restore fails or is cancelled, everything is as before."""
+    is then powered off, and starts from them. If a restore fails or is cancelled, everything is as before. With
+    `--live` a new VM starts before its data has arrived; only the deletion of that VM cancels its restore."""
 
     backup: BackupRef
     name: NewName = ""
@@ -95,6 +102,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         ),
     ] = ()
     start: Start = False
+    live: Live = False
 
     def validate(self) -> None:
         self._request()
@@ -111,6 +119,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
             pool=self.pool,
             networks=self.networks,
             start=self.start,
+            live=self.live,
         )
 
 
@@ -137,4 +146,6 @@ class ReportRestoredDisks(Command, frozen=True, kw_only=True):
         tasks.update_task(tx, self.vm, replace(task, has_disks=True))
         if isinstance(task, NewVmTask):
             rows.update_vm(tx, self.vm, user_data=self.user_data)
+        if isinstance(task, LiveTask):
+            task.start_guest(tx, get_vm(tx, self.vm))
         return {"vm": self.vm}

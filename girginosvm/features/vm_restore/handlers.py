@@ -24,11 +24,13 @@ from girginosvm.features.vm_backup.repositories import repository_of
 from girginosvm.features.vm_restore import firmware
 from girginosvm.features.vm_restore.commands import ReportRestoredDisks
 from girginosvm.features.vm_restore.in_place import InPlaceTask
-from girginosvm.features.vm_restore.new_vm import NewVmTask
+from girginosvm.features.vm_restore.live_pull import LivePull
+from girginosvm.features.vm_restore.new_vm import LiveTask, NewVmTask
 from girginosvm.features.vm_restore.task import RestoreTask
 from girginosvm.state.reader import Reader
 
 _REPORT_RETRY_S: Final = 2.0
+_RESTART_PAUSE_S: Final = 15.0
 
 
 async def _restore_new_vm(work: TaskContext, task: NewVmTask) -> None:
@@ -57,6 +59,22 @@ async def _set_up_firmware(work: TaskContext, task: RestoreTask, files: dict[str
         await firmware.install_files(work, work.vm, files)
 
 
+async def _restore_live(work: TaskContext, task: LiveTask) -> None:
+    """The guest changes disks, UEFI variables and TPM from the report on. So they are set up only before it."""
+    pull = LivePull(work, task)
+    try:
+        if not await _has_disks(work):
+            files = await _create_disks(work, task)
+            report = await _build_report(work, task, files)
+            await pull.attach()
+            await work.reload()
+            await _set_up_firmware(work, task, files)
+            await _report(work, report)
+        await pull.run()
+    finally:
+        work.node.host.overlays.forget(work.vm.id)
+
+
 async def _restore_in_place(work: TaskContext, task: InPlaceTask) -> None:
     files = None
     if not await _has_disks(work):
@@ -83,9 +101,17 @@ async def _has_disks(work: TaskContext) -> bool:
 
 async def _write_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
     """Write all disks and record that in the log. Returns the other files of the backup."""
+    files = await _create_disks(work, task)
+    await _report(work, await _build_report(work, task, files))
+    return files
+
+
+async def _create_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
+    """Returns the other files of the backup. The disks of a live restore get only their zeros, which takes seconds."""
     volumes, disks = work.node.host.volumes, await _new_disks(work, task)
     async with contextlib.AsyncExitStack() as writing:
-        await _wait_for_turn(work, writing)
+        if not task.has_incomplete_disks:
+            await _wait_for_turn(work, writing)
         targets = []
         for disk in disks:
             await volumes.remove(disk.path)  # a crash may have left its tables inconsistent
@@ -93,13 +119,16 @@ async def _write_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]
             opened = await writing.enter_async_context(volumes.fill(DiskSpec(disk.path, disk.format, "")))
             name = disk_file(disk.number)
             targets.append(TargetDisk(name=name, path=opened.path, format=opened.format, size_bytes=disk.size_bytes))
-        files = await _read_backup(work, task, tuple(targets))
+        return await _read_backup(work, task, tuple(targets))
+
+
+async def _build_report(work: TaskContext, task: RestoreTask, files: dict[str, bytes]) -> ReportRestoredDisks:
+    """Raises an error if the files are not those of the task's backup."""
     backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
     content = files.get(MANIFEST_FILE, b"")
     manifest = check_manifest(content, backup=backup.id, vm=backup.vm, taken_at_ms=backup.taken_at_ms)
     user_data = manifest.user_data if isinstance(task, NewVmTask) else ""
-    await _report(work, ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=user_data))
-    return files
+    return ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=user_data)
 
 
 async def _wait_for_turn(work: TaskContext, writing: contextlib.AsyncExitStack) -> None:
@@ -119,6 +148,7 @@ async def _read_backup(work: TaskContext, task: RestoreTask, disks: tuple[Target
         snapshot=backup.snapshot,
         disks=disks,
         files=(MANIFEST_FILE, *FIRMWARE_FILES),
+        only_zeros=task.has_incomplete_disks,
     )
     return await work.node.workers.run(job, operation=work.vm.task.operation if work.vm.task else None)
 
@@ -155,6 +185,14 @@ async def _remove_new_disks(work: TaskContext, task: RestoreTask) -> None:
             await work.node.host.volumes.remove(disk.path)
 
 
+async def _undo_live(work: TaskContext, task: LiveTask) -> None:
+    """Disks that a guest may have written go only with their VM."""
+    if not await _has_disks(work):
+        await _remove_new_disks(work, task)
+    elif not work.vm.deletion:  # the log starts the task again, and an error that lasts must not fill it
+        await asyncio.sleep(_RESTART_PAUSE_S)
+
+
 async def _undo_in_place(work: TaskContext, task: InPlaceTask) -> None:
     await _remove_new_disks(work, task)
     await firmware.put_old_files_back(work)
@@ -162,5 +200,6 @@ async def _undo_in_place(work: TaskContext, task: InPlaceTask) -> None:
 
 HANDLERS: Final[dict[type, object]] = {
     NewVmTask: TaskHandler(_restore_new_vm, undo=_remove_new_disks),
+    LiveTask: TaskHandler(_restore_live, undo=_undo_live),
     InPlaceTask: TaskHandler(_restore_in_place, undo=_undo_in_place),
 }

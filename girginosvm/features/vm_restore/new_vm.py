@@ -51,6 +51,33 @@ class NewVmTask(RestoreTask, frozen=True, kw_only=True):
         rows.next_generation(tx, vm.id, power="off", doomed="purge")
 
 
+class LiveTask(NewVmTask, frozen=True, kw_only=True):
+    """Lets a new VM run while its disks are filled (ADR 0049). ``has_disks``: they exist, and the guest may write.
+
+    From then on only the deletion of the VM gives them up.
+    """
+
+    kind = "vm.restore-live"
+    operation_kind = "vm.restore"
+    is_cancellable = False
+    has_incomplete_disks = True
+
+    def start_guest(self, tx: Tx, vm: Vm) -> None:
+        """Start the VM, unless a user has asked for something else since the request."""
+        if vm.generation == self.generation:
+            rows.next_generation(tx, vm.id, power="on")
+
+    def next_power(self, tx: Tx, vm: Vm) -> str:
+        return tasks.kept_power(tx, vm)
+
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        """A VM that stays needs its task, also if the node has given up for a deletion that was taken back since."""
+        if not self.has_disks:
+            super().cancel(tx, vm)
+        elif not vm.deletion:
+            tasks.start_task(tx, vm, self)
+
+
 def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, NewVmTask, list[Message]]:
     """Insert the rows of the VM. Returns it with the task to start, and the remarks for the user."""
     plan = plan_new_vm(tx, backup, request)
@@ -73,7 +100,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
         rows.insert_nic(tx, Nic(vm=vm, n=nic.number, network=network.id, mac=lease.mac, address=lease.address, tap=tap))
     pinnings.book(tx, vm, placement.node, plan.demand)
     _store_settings(tx, vm, plan)
-    task = NewVmTask(backup=backup.id, start=request.start, generation=generation)
+    task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
     return get_vm(tx, vm), task, [*plan.remarks, *(_lost_addresses(tx, spec) if plan.returns else ())]
 
 

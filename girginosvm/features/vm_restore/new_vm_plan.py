@@ -30,6 +30,7 @@ from girginosvm.features.vm.service import group_members_by_node
 from girginosvm.features.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.features.vm_backup.service import needed_node
+from girginosvm.features.vm_restore.live_requirements import require_possible
 from girginosvm.features.vm_restore.request import RestoreRequest, bytes_by_pool, choose_pools
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -80,10 +81,13 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
         remarks.append(
             phrase("its disks were replicated; to have that again: girginosvm ha prepare {name}", name=spec.name)
         )
+    pools = choose_pools(db, spec.disks, {disk.number: request.pool for disk in spec.disks})
+    if request.live:
+        require_possible(backup, pools.values())
     return NewVmPlan(
         spec=spec,
         returns=returns,
-        pools=choose_pools(db, spec.disks, {disk.number: request.pool for disk in spec.disks}),
+        pools=pools,
         networks=_choose_networks(db, spec, request.networks),
         remarks=tuple(remarks),
     )

@@ -16,7 +16,7 @@ from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm_backup.manifest import SavedDisk
 from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.features.vm_backup.service import BackupRef, get_usable_backup
-from girginosvm.features.vm_restore.commands import InPlace, NewName, Start, TargetNode, TargetPool, to_request
+from girginosvm.features.vm_restore.commands import InPlace, Live, NewName, Start, TargetNode, TargetPool, to_request
 from girginosvm.features.vm_restore.in_place import plan_in_place
 from girginosvm.features.vm_restore.new_vm_plan import placement_inputs, plan_new_vm
 from girginosvm.features.vm_restore.request import Remark, RestoreRequest, as_remarks
@@ -63,6 +63,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
     pool: TargetPool = ""
     networks: Annotated[str, field("Pairs OLD=NEW of networks, separated by commas.", max_length=8192)] = ""
     start: Start = False
+    live: Live = False
 
     def fetch(self, reader: Reader) -> RestorePreview:
         request = to_request(
@@ -73,6 +74,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
             pool=self.pool,
             networks=tuple(filter(None, self.networks.split(","))),
             start=self.start,
+            live=self.live,
         )
         backup = get_usable_backup(reader, self.backup)
         preview = RestorePreview(name=self.name or backup.vm_name, taken_at=rfc3339(backup.taken_at_ms))

@@ -33,6 +33,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     pool: str = ""
     networks: dict[str, str] = {}
     start: bool = False
+    live: bool = False
     is_isolated: bool = False
 
 

@@ -6,7 +6,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm_backup.records import StoredBackup
-from girginosvm.features.vm_backup.service import get_usable_backup, hold_backup
+from girginosvm.features.vm_backup.service import get_usable_backup
 from girginosvm.features.vm_restore.in_place import book_new_disks
 from girginosvm.features.vm_restore.new_vm import create_vm
 from girginosvm.features.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
@@ -18,7 +18,6 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     backup = get_usable_backup(tx, request.backup)
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
     started = tasks.start_task(tx, vm, task)
-    hold_backup(tx, backup.id, started.operation)
     tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
     return RestoreStarted(vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *remarks]))
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.records import Disk, Vm
+from girginosvm.features.vm_backup.service import hold_backup
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -27,6 +28,9 @@ class RestoreTask(tasks.Task, frozen=True, kw_only=True):
     def new_disks(self, db: Database, vm: str) -> list[Disk]:
         """Return the disks that the restore writes."""
         raise NotImplementedError
+
+    def begin(self, tx: Tx, operation: str) -> None:
+        hold_backup(tx, self.backup, operation)
 
     def next_power(self, tx: Tx, vm: Vm) -> str:
         """A request to start or stop the VM during the restore is newer than ``start``."""

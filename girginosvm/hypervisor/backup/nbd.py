@@ -42,6 +42,7 @@ _FUNCTIONS: Final[dict[str, tuple[Any, ...]]] = {
     "nbd_get_size": (c_int64, c_void_p),
     "nbd_pread": (c_int, c_void_p, c_void_p, c_size_t, c_uint64, c_uint32),
     "nbd_pwrite": (c_int, c_void_p, c_char_p, c_size_t, c_uint64, c_uint32),
+    "nbd_zero": (c_int, c_void_p, c_uint64, c_uint64, c_uint32),
     "nbd_flush": (c_int, c_void_p, c_uint32),
     "nbd_block_status": (c_int, c_void_p, c_uint64, c_uint64, _ExtentCallback, c_uint32),
 }
@@ -114,6 +115,11 @@ class NbdConnection:
         for done in range(0, len(data), _MAX_PAYLOAD_BYTES):
             part = data[done : done + _MAX_PAYLOAD_BYTES]
             self._call("nbd_pwrite", part, len(part), offset + done, 0)
+
+    def write_zeros(self, offset: int, length: int) -> None:
+        """Write zeros, for which the server need not use space."""
+        for done in range(0, length, GIB):
+            self._call("nbd_zero", min(length - done, GIB), offset + done, 0)
 
     def flush(self) -> None:
         """Return when all writes are durable."""

@@ -6,9 +6,10 @@ import contextlib
 import errno
 import os
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from girginosvm.core.backup.disks import ByteRange
 from girginosvm.core.backup.restores import TargetDisk
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
@@ -34,6 +35,18 @@ def open_for_writing(disk: TargetDisk) -> Iterator[Write]:
         raise disk_error("volume-failed", phrase("cannot write {path}", path=disk.path), error) from error
 
 
+def mark_zeros(disk: TargetDisk, ranges: Iterable[ByteRange]) -> None:
+    """Let a qcow2 file have these zeros itself, without using space. A raw volume has all its zeros anyway."""
+    if disk.format == "raw":
+        return
+    try:
+        with _connect_to_qemu(disk) as connection:
+            for offset, length in ranges:
+                connection.write_zeros(offset, length)
+    except OSError as error:
+        raise disk_error("volume-failed", phrase("cannot write {path}", path=disk.path), error) from error
+
+
 @contextlib.contextmanager
 def _open_raw(disk: TargetDisk) -> Iterator[Write]:
     descriptor = os.open(disk.path, os.O_WRONLY)
@@ -48,6 +61,12 @@ def _open_raw(disk: TargetDisk) -> Iterator[Write]:
 
 @contextlib.contextmanager
 def _open_with_qemu(disk: TargetDisk) -> Iterator[Write]:
+    with _connect_to_qemu(disk) as connection:
+        yield connection.write
+
+
+@contextlib.contextmanager
+def _connect_to_qemu(disk: TargetDisk) -> Iterator[NbdConnection]:
     program = shutil.which("qemu-nbd")
     if program is None:
         raise HostError("program-missing", phrase("a restore needs qemu-nbd; install the package qemu-img"))
@@ -56,7 +75,7 @@ def _open_with_qemu(disk: TargetDisk) -> Iterator[Write]:
         options = (f"--format={disk.format}", "--cache=writeback")
         connection.connect_to_program(*_REUSING_MEMORY, program, *options, "--", disk.path)
         _require_size(disk, connection.size_bytes())
-        yield connection.write
+        yield connection
         connection.flush()
 
 

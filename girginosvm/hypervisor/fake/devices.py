@@ -137,7 +137,7 @@ class FakeVolumes:
             raise HostError("program-failed", f"Logical volume {path} in use")
         with self._state.edit("volumes") as volumes:
             volumes.pop(path, None)
-        for section in ("replica_data", "thin_volumes", "allocated", "bases"):
+        for section in ("replica_data", "thin_volumes", "allocated", "bases", "overlays"):
             if path in self._state.section(section):
                 with self._state.edit(section) as data:
                     data.pop(path, None)

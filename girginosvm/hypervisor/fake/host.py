@@ -27,6 +27,7 @@ from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import FakeLeases
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
+from girginosvm.hypervisor.fake.overlays import FakeOverlays
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, FakeSnapshots, FakeUsage
@@ -41,6 +42,7 @@ from girginosvm.hypervisor.vm_drivers import (
     FirmwareStates,
     GuestAgents,
     GuestProbes,
+    Overlays,
     Snapshots,
     Usage,
 )
@@ -72,6 +74,7 @@ class FakeHost:
         self.devices: Devices = with_failpoints(FakeDevices(self.state, domains), "devices")
         self.snapshots: Snapshots = with_failpoints(FakeSnapshots(self.state, domains), "snapshots")
         self.disk_exports: DiskExports = with_failpoints(FakeDiskExports(self.state, domains, replicas), "disk_exports")
+        self.overlays: Overlays = with_failpoints(FakeOverlays(self.state), "overlays")
         self.firmware: FirmwareStates = with_failpoints(FakeFirmwareStates(self.state, domains), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")

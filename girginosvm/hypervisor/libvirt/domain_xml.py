@@ -182,7 +182,10 @@ def _add_platform(root: ET.Element, spec: DomainSpec) -> None:
 
 def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     for disk in spec.disks:
-        _limit_disk(_add_disk(devices, disk), Limits() if disk.read_only else spec.limits)
+        element = _add_disk(devices, disk)
+        _limit_disk(element, Limits() if disk.read_only else spec.limits)
+        for driver in element.iterfind("driver") if spec.pauses_on_disk_errors else ():
+            driver.attrib.update(error_policy="stop", rerror_policy="stop")
     for drive in spec.drives:
         _add_disk(devices, drive).set("device", "cdrom")
     _add(devices, "controller", type="usb", model="qemu-xhci")

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.hypervisor.backup.driver import LibvirtDiskExports
+from girginosvm.hypervisor.backup.overlays import LibvirtOverlays
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
@@ -50,6 +53,7 @@ from girginosvm.hypervisor.vm_drivers import (
     FirmwareStates,
     GuestAgents,
     GuestProbes,
+    Overlays,
     Snapshots,
     Usage,
 )
@@ -74,7 +78,9 @@ class LibvirtHost:
         self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
         self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup")
         self.disk_exports: DiskExports = with_failpoints(self._exports, "disk_exports")
-        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir), self._exports.starting)
+        self._overlays = LibvirtOverlays(self._connection)
+        self.overlays: Overlays = with_failpoints(self._overlays, "overlays")
+        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir), self._starting)
         self.domains: Domains = with_failpoints(domains, "domains")
         self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection), "migrations")
         self.volumes: Volumes = with_failpoints(HostVolumes(Path(root)), "volumes")
@@ -98,6 +104,11 @@ class LibvirtHost:
         self.guest_probes: GuestProbes = with_failpoints(LibvirtGuestProbes(self._connection), "guest_probes")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(LibvirtWarmStandbys(self._connection), "warm_standbys")
+
+    @contextlib.asynccontextmanager
+    async def _starting(self, vm: str) -> AsyncIterator[None]:
+        async with self._exports.starting(vm), self._overlays.starting(vm):
+            yield
 
     async def close(self) -> None:
         """Close the connections to libvirt."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -69,11 +70,6 @@ async def convert(
 ) -> None:
     """Copy a disk, with all that it has from a backing file, over an existing one, and flush it. Calls ``on_progress``
     with the percentage. Raises HostError ``program-failed``, for example when the target is missing or too small."""
-
-    def report(output: bytes) -> None:
-        if percentages := _PROGRESS.findall(output):
-            on_progress(float(percentages[-1]))
-
     limit = ("-r", f"{bandwidth_mib_s}M") if bandwidth_mib_s else ()
     state = ("-U", "-l", f"snapshot.name={snapshot}") if snapshot else ()  # a running VM does not change a snapshot
     # -n: the target exists; -t writeback: with flushes, unlike the default
@@ -82,7 +78,24 @@ async def convert(
         *("convert", *options, source.path, target.path),
         timeout_s=COPY_TIMEOUT_S,
         writes_bytes=_LARGEST_FILE_BYTES,
-        on_output=report,
+        on_output=partial(_report_progress, on_progress),
+    )
+    _require_success(result)
+
+
+def _report_progress(on_progress: Callable[[float], None], output: bytes) -> None:
+    if percentages := _PROGRESS.findall(output):
+        on_progress(float(percentages[-1]))
+
+
+async def take_in_backing_file(path: str, on_progress: Callable[[float], None]) -> None:
+    """Copy what a qcow2 file still has from its backing file, and let it stand alone. Calls ``on_progress`` with the
+    percentage. Each write is flushed, so that a kill loses no work and the header changes last."""
+    result = await _run_limited(
+        *("rebase", "-p", "-t", "writethrough", "-f", "qcow2", "-b", "", path),
+        timeout_s=COPY_TIMEOUT_S,
+        writes_bytes=_LARGEST_FILE_BYTES,
+        on_output=partial(_report_progress, on_progress),
     )
     _require_success(result)
 

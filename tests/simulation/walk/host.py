@@ -16,6 +16,7 @@ from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
+from girginosvm.hypervisor.fake.overlays import FakeOverlays
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
 from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.lease.driver import HostLeases
@@ -43,6 +44,7 @@ class Host:
         self.firmware = FakeFirmwareStates(state, self.domains)
         self.guest_probes = FakeGuestProbes(state, self.domains)
         self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
+        self.overlays = FakeOverlays(state)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
         self.open_for_agent()

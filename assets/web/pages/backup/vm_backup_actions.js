@@ -59,6 +59,7 @@ function restoreAsNew(backup) {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-restore.same-pool" } },
         networks: named("restore-networks"),
         start: named("restore-start"),
+        live: named("restore-live"),
       },
     },
   });
@@ -70,7 +71,7 @@ const restoreInPlace = (backup) =>
     danger: true,
     name: backup.vm_name,
     formOptions: {
-      without: ["name", "node", "networks"],
+      without: ["name", "node", "networks", "live"],
       overrides: {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-replace.same-pool" } },
         start: { "x-form": { label: "restore-start", hint: "replace-start" } },

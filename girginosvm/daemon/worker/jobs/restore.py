@@ -12,7 +12,7 @@ from girginosvm.backup.restic.repository import Repository
 from girginosvm.backup.stores import open_destination
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
-from girginosvm.hypervisor.backup.writer import open_for_writing
+from girginosvm.hypervisor.backup.writer import mark_zeros, open_for_writing
 
 # A user waits for the answer, and no work is lost yet. Later, an absent destination gets the usual time to return.
 _FIRST_CONTACT_S: Final = 30
@@ -27,15 +27,19 @@ def restore_disks(job: RestoreDisks, progress: ReportProgress) -> dict[str, byte
         present = repository.list_files(job.snapshot)
         files = {name: repository.read_file(job.snapshot, name) for name in job.files if name in present}
         sources = {disk: opened.enter_context(repository.open_disk(job.snapshot, disk.name)) for disk in job.disks}
-        _copy(sources, progress)
+        for disk, source in sources.items():
+            if source.size_bytes != disk.size_bytes:
+                raise errors.entry_missing(disk.name)
+            if job.only_zeros:
+                source.require_chunks()
+                mark_zeros(disk, source.zero_ranges())
+        if not job.only_zeros:
+            _copy(sources, progress)
     return files
 
 
 def _copy(sources: dict[TargetDisk, StoredDisk], progress: ReportProgress) -> None:
     """Progress counts the bytes that are not zeros, since only those are written."""
-    for disk, source in sources.items():
-        if source.size_bytes != disk.size_bytes:
-            raise errors.entry_missing(disk.name)
     data_bytes = {disk: sum(length for _, length in source.data_ranges()) for disk, source in sources.items()}
     total_bytes, earlier_bytes = sum(data_bytes.values()), 0
 

@@ -20,6 +20,7 @@ from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.cloud_init import fragile_routes, network_config
 from girginosvm.features.vm.on_host.examine_adopted import examine
+from girginosvm.features.vm.tasks import decode_task
 
 # So many full copies of images run at once. They share the host's disk, so more of them would not be done sooner.
 _MAX_FULL_COPIES: Final = 2
@@ -238,4 +239,5 @@ class StepExecutor:
             tuning=vm.tuning,
             cpu_model=vm.processor.cpu_model,
             machine_type=vm.processor.machine_type,
+            pauses_on_disk_errors=vm.task is not None and decode_task(vm.task).has_incomplete_disks,
         )

@@ -65,6 +65,14 @@ class ProblemBody(
     hint_message: Message | None = None
 
 
+class ErrorInfo(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An error: its code, and a description. ``detail_said``: code and values of the description, if it has them."""
+
+    code: str
+    detail: str
+    detail_said: Message | None = None
+
+
 class Problem(Exception):
     """Base class of all errors that are reported to users."""
 

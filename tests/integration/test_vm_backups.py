@@ -169,7 +169,8 @@ def test_share_that_is_not_mounted_gets_no_backup_and_keeps_the_list(node: Backu
     node.share.mkdir()
     try:
         answer = node.call("POST", f"/v1/vms/{vm}/backups", {})
-        node.wait_until(lambda: workers_of(node), "the worker")
+        waiting = node.wait_for(f"/v1/operations/{answer['operation']}", lambda operation: operation["transfer"])
+        assert waiting["transfer"]["retrying"]["detail"].startswith("cannot use destination nas: ")
         node.call("POST", f"/v1/vms/{vm}/backups/cancel", {})
         assert wait_for_end(node, answer)["state"] == "failed"
         node.wait_until(lambda: not workers_of(node) and not node.host_state()["exports"], "the end of the work")

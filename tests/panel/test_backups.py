@@ -202,6 +202,10 @@ def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) ->
     assert check(page, "backup-running") == []
     daemon.fake.rows["operations"]["op-backup"]["transfer"] = transfer | {"rate_bytes_s": None, "remaining_s": None}
     expect(work.locator(".transfer")).to_have_text("1 GiB of 4 GiB")
+    error = {"code": "destination-full", "detail": f"destination {MARKUP} is full"}
+    daemon.fake.rows["operations"]["op-backup"]["transfer"] = transfer | {"retrying": error}
+    expect(work.locator(".transfer")).to_have_text(f"Trying again: destination {MARKUP} is full")
+    assert check(page, "backup-retrying") == []
     with page.expect_request("**/v1/operations/op-backup/cancel"):
         press(work, "Cancel")
 

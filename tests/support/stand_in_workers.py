@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.backup.jobs import Job, ReportProgress, Served, Workers, result_type
+from girginosvm.core.backup.transfer_rate import TransferMeter
 from girginosvm.core.clock import Clock
 from girginosvm.daemon.worker.protocol import find_function
 
@@ -26,12 +27,12 @@ class StandInWorkers(Workers):
         self.jobs: list[Job[Any]] = []
 
     @contextlib.asynccontextmanager
-    async def _start(self, job: Job[Any], progress: ReportProgress) -> AsyncIterator[Served[Any]]:
+    async def _start(self, job: Job[Any], meter: TransferMeter) -> AsyncIterator[Served[Any]]:
         job = _copy(job, type(job))
         self.jobs.append(job)
         await asyncio.sleep(0)
         answer = self.answers.get(type(job))
-        result = await answer(job, progress) if answer else find_function(job)(job, progress)
+        result = await answer(job, meter.record) if answer else find_function(job)(job, meter.record)
         if not isinstance(result, Generator):
             yield Served(_copy(result, result_type(job)), asyncio.Event().wait)
             return

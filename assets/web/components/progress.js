@@ -1,7 +1,7 @@
 // How far operations are. The figures change without any row in the database, so they are requested while there are
 // running operations and the page is visible, and written into all bars that are shown.
 import { get } from "../http.js";
-import { bytes, duration, number, t } from "../i18n.js";
+import { bytes, duration, number, t, translateMessage } from "../i18n.js";
 import { rowsOf } from "../store.js";
 import { h, svg } from "./dom.js";
 
@@ -29,8 +29,12 @@ export const operationProgress = ({ id, progress }) =>
 
 function transferText(transfer) {
   if (!transfer) return "";
+  if (transfer.retrying) {
+    const { detail, detail_said: message } = transfer.retrying;
+    return t("transfer.retrying", { error: translateMessage(message) ?? detail });
+  }
   const { done_bytes: done, total_bytes: total, rate_bytes_s: rate, remaining_s: remaining } = transfer;
-  const parts = [t("transfer.done", { done: bytes(done), total: bytes(total) })];
+  const parts = [t("transfer.done", { done: done ? bytes(done) : "0", total: bytes(total) })];
   if (rate !== null) parts.push(`${number(rate / 2 ** 20, 1)} MiB/s`);
   if (remaining !== null) parts.push(t("transfer.left", { time: duration(remaining) }));
   return parts.join(" · ");

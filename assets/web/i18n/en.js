@@ -1904,6 +1904,7 @@ export default {
   "state.damaged": "Damaged",
   "state.deleting": "Deleting",
   "transfer.done": "{done} of {total}",
+  "transfer.retrying": "Trying again: {error}",
   "transfer.left": "{time} left",
   "op.vm.backup": "Back up {name}",
   "op.vm.backup-delete": "Delete a backup of {name}",

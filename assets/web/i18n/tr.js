@@ -1904,6 +1904,7 @@ export default {
   "state.damaged": "Hasarlı",
   "state.deleting": "Siliniyor",
   "transfer.done": "{done} / {total}",
+  "transfer.retrying": "Yeniden deneniyor: {error}",
   "transfer.left": "{time} kaldı",
   "op.vm.backup": "{name}: yedekleme",
   "op.vm.backup-delete": "{name}: yedek silme",

@@ -16,6 +16,7 @@ from girginosvm.backup.stores.directory import DirectoryFiles
 from girginosvm.backup.stores.files import PARTIAL_DIRECTORY, Files, TransferError, destination_failed, is_abandoned
 from girginosvm.backup.stores.rclone import RcloneFiles
 from girginosvm.core.backoff import retry_delay_s
+from girginosvm.core.backup import retries
 from girginosvm.core.backup.destinations import DestinationSpec, FileKind, Store
 from girginosvm.core.errors import disk_error
 from girginosvm.core.texts.phrases import phrase
@@ -136,15 +137,17 @@ class Destination:
 
     def _retry(self, attempt: Callable[[], T]) -> T:
         failures, deadline = 0, None
-        while True:
-            try:
-                return attempt()
-            except TransferError as error:
-                failures, deadline = failures + 1, deadline or time.monotonic() + self._retry_s
-                delay_s = retry_delay_s(failures, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
-                left_s = deadline - time.monotonic()
-                if error.is_permanent or left_s <= 0 or self._closed.wait(min(delay_s, left_s)):
-                    raise destination_failed(self._name, error) from error
+        with retries.attempts() as note_failure:
+            while True:
+                try:
+                    return attempt()
+                except TransferError as error:
+                    failures, deadline = failures + 1, deadline or time.monotonic() + self._retry_s
+                    delay_s = retry_delay_s(failures, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
+                    left_s = deadline - time.monotonic()
+                    note_failure(destination_failed(self._name, error))
+                    if error.is_permanent or left_s <= 0 or self._closed.wait(min(delay_s, left_s)):
+                        raise destination_failed(self._name, error) from error
 
 
 class _DownloadedFile(io.BufferedWriter):

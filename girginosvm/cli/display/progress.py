@@ -42,6 +42,7 @@ class ProgressPrinter:
         self._terminal = terminal
         self._last_line = ""
         self._last_tenth = -1
+        self._retried: set[str] = set()
 
     def update(self, operation: dict[str, Any]) -> None:
         """Show the step and the progress of an operation."""
@@ -50,7 +51,10 @@ class ProgressPrinter:
         kind = str(operation.get("kind") or "")
         parts = (KIND_TITLES.get(kind, kind), operation.get("subject_name"), step)
         line = escape_control_characters(" ".join(str(part) for part in parts if part))
-        speed = _speed(operation.get("transfer") or {})
+        transfer = operation.get("transfer") or {}
+        speed = _speed(transfer)
+        if error := transfer.get("retrying"):
+            self._report_retry(error["detail"])
         if self._terminal:
             self._write(f"\r\x1b[K{line}" if percent is None else f"\r\x1b[K{_with_bar(line, int(percent), speed)}")
         elif speed and percent is not None:
@@ -69,6 +73,11 @@ class ProgressPrinter:
         """Clear the progress line of a terminal."""
         if self._terminal and self._last_line:
             self._write("\r\x1b[K")
+
+    def _report_retry(self, detail: str) -> None:
+        if detail not in self._retried:
+            self._retried.add(detail)
+            self.print_line(f"{detail}; trying again")
 
     def _write(self, text: str) -> None:
         self._out.write(text)

@@ -16,7 +16,7 @@ from girginosvm.core.parsing.options import JoinWithCommas, OnOrOff, StoreLast, 
 from girginosvm.core.parsing.text import fold_case
 
 # A value has to be a whole number of the unit.
-_UNIT_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T", "MiB/s": "100MiB/s, 1G"}
+_UNIT_EXAMPLES: Final = {"MiB": "512M, 2G", "GiB": "20G, 1T", "MiB/s": "100MiB/s, 1G", "seconds": "5m, 1h"}
 # How argparse begins its errors: `argument --memory: ` or `argument -f/--format: `.
 _ERROR_START: Final = re.compile(r"argument (\S+): ")
 # Fields for which an empty value says "none" or "a new one". It selects no other object and removes no safeguard.

@@ -53,6 +53,8 @@ def _convert(field: CommandField, text: str) -> Any:
         return parse_size(text, _UNITS[field["unit"]])
     if field.get("unit") == "MiB/s":
         return parse_rate_mib_s(text)
+    if field.get("unit") == "seconds":
+        return parse_duration_s(text)
     if field_type == "int":
         return parse_whole_number(text)
     if field["flag"] == "rule":

@@ -91,18 +91,18 @@ class Workers:
     @contextlib.asynccontextmanager
     async def serve(self, job: Job[R], *, operation: str | None = None) -> AsyncIterator[Served[R]]:
         """Start the job, enter the block when it is ready, and end it when the block is left."""
-        with self.measure(operation) as progress:
-            async with self._start(job, progress) as served:
+        with self.measure(operation) as meter:
+            async with self._start(job, meter) as served:
                 yield served
 
     @contextlib.contextmanager
-    def measure(self, operation: str | None) -> Iterator[ReportProgress]:
-        """Let an operation show the progress that is reported during the block."""
+    def measure(self, operation: str | None) -> Iterator[TransferMeter]:
+        """Let an operation show the progress that is recorded during the block."""
         meter = TransferMeter(self._clock)
         if operation:
             self._meters[operation] = meter
         try:
-            yield meter.record
+            yield meter
         finally:
             if operation and self._meters.get(operation) is meter:
                 del self._meters[operation]
@@ -120,5 +120,5 @@ class Workers:
         meter = self._meters.get(operation)
         return meter.read() if meter else None
 
-    def _start(self, job: Job[R], progress: ReportProgress) -> contextlib.AbstractAsyncContextManager[Served[R]]:
+    def _start(self, job: Job[R], meter: TransferMeter) -> contextlib.AbstractAsyncContextManager[Served[R]]:
         raise NotImplementedError(f"this context has no workers for {type(job).__name__}")

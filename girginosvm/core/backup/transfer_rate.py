@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.clock import Clock
+from girginosvm.core.errors import ErrorInfo
 
 _WINDOW_MS: Final = 30_000
 _MIN_SPAN_MS: Final = 1_000
@@ -15,12 +16,14 @@ _MIN_SPAN_MS: Final = 1_000
 
 class Transfer(msgspec.Struct, frozen=True):
     """How much data an operation has processed. ``rate_bytes_s``: the mean of the last 30 seconds. It and
-    ``remaining_s`` are null until they are known."""
+    ``remaining_s`` are null until they are known. ``retrying``: why the destination cannot be used, while the node
+    keeps trying."""
 
     done_bytes: int
     total_bytes: int
     rate_bytes_s: int | None = None
     remaining_s: int | None = None
+    retrying: ErrorInfo | None = None
 
     @property
     def percent(self) -> int | None:
@@ -35,6 +38,7 @@ class TransferMeter:
         self._clock = clock
         self._samples: deque[tuple[int, int]] = deque()  # time in ms, bytes done
         self._total_bytes = 0
+        self.retrying: ErrorInfo | None = None
 
     def record(self, done_bytes: int, total_bytes: int) -> None:
         """Note a count. One that is lower than the last begins a new measurement, as for the next step of a job."""
@@ -48,12 +52,12 @@ class TransferMeter:
     def read(self) -> Transfer | None:
         """Return the progress now. The rate of a job that has stalled falls to 0."""
         if not self._samples:
-            return None
+            return Transfer(0, 0, retrying=self.retrying) if self.retrying else None
         now = self._clock.monotonic_ms()
         self._drop_before(now - _WINDOW_MS)
         (since_ms, before), done, total = self._samples[0], self._samples[-1][1], self._total_bytes
-        if now - since_ms < _MIN_SPAN_MS:
-            return Transfer(done, total)
+        if self.retrying or now - since_ms < _MIN_SPAN_MS:
+            return Transfer(done, total, retrying=self.retrying)
         rate = (done - before) * 1000 // (now - since_ms)
         return Transfer(done, total, rate, -(-max(0, total - done) // rate) if rate and total else None)
 

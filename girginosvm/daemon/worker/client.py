@@ -13,7 +13,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from girginosvm.core.backup.jobs import Job, ReportProgress, Served, Workers, result_type
+from girginosvm.core.backup.jobs import Job, Served, Workers, result_type
+from girginosvm.core.backup.transfer_rate import TransferMeter
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import HostError, problem_from_body
 from girginosvm.core.system.child_process import own_command
@@ -38,7 +39,7 @@ class ProcessWorkers(Workers):
         self._lowers_priority = lowers_priority
 
     @contextlib.asynccontextmanager
-    async def _start(self, job: Job[R], progress: ReportProgress) -> AsyncIterator[Served[R]]:
+    async def _start(self, job: Job[R], meter: TransferMeter) -> AsyncIterator[Served[R]]:
         kind, low_priority = type(job), job.has_low_priority and self._lowers_priority
         order = protocol.frame(protocol.Order(kind.__module__, kind.__name__, protocol.encode(job), low_priority))
         try:
@@ -46,7 +47,7 @@ class ProcessWorkers(Workers):
         except OSError as error:
             raise _failure(phrase("cannot start a worker: {reason}", reason=error.strerror or error)) from error
         try:
-            worker.begin(order, progress)
+            worker.begin(order, meter)
             ready = msgspec.msgpack.decode(await worker.result(), type=result_type(job))
             yield Served(ready, worker.wait)
         finally:
@@ -79,9 +80,9 @@ class _Worker:
         self._status: int | None = None
         self._has_answered = asyncio.Event()
 
-    def begin(self, order: bytes, progress: ReportProgress) -> None:
+    def begin(self, order: bytes, meter: TransferMeter) -> None:
         """Send the job, and read the answers from now on."""
-        self._reading = asyncio.create_task(self._read(progress))
+        self._reading = asyncio.create_task(self._read(meter))
         self._writer.write(order)
 
     async def result(self) -> msgspec.Raw:
@@ -112,20 +113,22 @@ class _Worker:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._process.wait(), protocol.CLEANUP_S)
 
-    async def _read(self, progress: ReportProgress) -> None:
+    async def _read(self, meter: TransferMeter) -> None:
         try:
             # A process that is killed may leave half of a message.
             with contextlib.suppress(asyncio.IncompleteReadError, OSError, msgspec.DecodeError):
                 while self._status is None:
                     (length,) = protocol.LENGTH.unpack(await self._reader.readexactly(protocol.LENGTH.size))
-                    self._handle(_decoder.decode(await self._reader.readexactly(length)), progress)
+                    self._handle(_decoder.decode(await self._reader.readexactly(length)), meter)
         finally:
             self._has_answered.set()
 
-    def _handle(self, answer: protocol.Answer, progress: ReportProgress) -> None:
+    def _handle(self, answer: protocol.Answer, meter: TransferMeter) -> None:
         match answer:
             case protocol.Progress():
-                progress(answer.done_bytes, answer.total_bytes)
+                meter.record(answer.done_bytes, answer.total_bytes)
+            case protocol.Retrying():
+                meter.retrying = answer.error
             case protocol.Result():
                 self._result = answer.value
                 self._has_answered.set()

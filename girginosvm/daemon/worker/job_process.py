@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from girginosvm.core.backup import retries
 from girginosvm.core.backup.jobs import Job, JobCancelled
 from girginosvm.core.errors import InternalError, Problem, disk_error, find_problem
 from girginosvm.core.failpoints import enable_failpoints
@@ -46,12 +47,15 @@ class _Reporter:
 
     def send_progress_forever(self) -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
-        sent = None
+        sent, sent_error = None, None
         while True:
             time.sleep(_PROGRESS_INTERVAL_S)
             if (latest := self._progress) and latest != sent:
                 self.send(protocol.Progress(*latest))
                 sent = latest
+            if (error := retries.current_error()) != sent_error:
+                self.send(protocol.Retrying(error))
+                sent_error = error
 
     def cancel(self, number: int, frame: object) -> None:
         """Handle SIGTERM. Only the first one raises, so that a second one does not interrupt the cleanup."""

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.backup.jobs import Job
-from girginosvm.core.errors import ProblemBody
+from girginosvm.core.errors import ErrorInfo, ProblemBody
 
 LENGTH: Final = struct.Struct(">I")
 # A cancelled job has this long to clean up, before it is killed.
@@ -37,6 +37,12 @@ class Progress(msgspec.Struct, frozen=True, tag=True):
     total_bytes: int
 
 
+class Retrying(msgspec.Struct, frozen=True, tag=True):
+    """Why the job repeats a step at its destination; None when it no longer does."""
+
+    error: ErrorInfo | None
+
+
 class Result(msgspec.Struct, frozen=True, tag=True):
     """What the job has returned, or has yielded when it was ready to serve."""
 
@@ -55,7 +61,7 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
     status: int
 
 
-Answer = Progress | Result | Failed | Ended
+Answer = Progress | Retrying | Result | Failed | Ended
 
 
 def frame(message: Order | Answer) -> bytes:

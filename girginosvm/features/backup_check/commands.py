@@ -32,7 +32,7 @@ class VerifyVmBackup(Command, frozen=True, kw_only=True):
     backup: BackupRef
     boot: Annotated[bool, field("Run a restore test: wait until the restored guest's agent answers.")] = False
     boot_timeout_s: Annotated[
-        int, field("Seconds that the guest has for that; 0: 600.", ge=0, le=3600, flag="boot-timeout")
+        int, field("Time that the guest has for that; 0: 600.", ge=0, le=3600, flag="boot-timeout", unit="seconds")
     ] = 0
 
     def validate(self) -> None:

@@ -96,7 +96,12 @@ class _OpenBackup:
         _, earlier = await self._context.read(self._load)
         while self.idle_s() < IDLE_S:
             await asyncio.sleep(_POLL_S)
-            is_usable, claims = await self._context.read(self._load)
+            try:
+                is_usable, claims = await self._context.read(self._load)
+            except Unavailable:  # a slow read is no reason to end a download
+                continue
+            except RuntimeError:  # the agent is stopping, and has ended the threads that read
+                break
             stages = {stage for _, stage in claims.items() - earlier.items()}
             if not is_usable or "repairing" in stages or (stages and not self.turn.locked()):
                 break

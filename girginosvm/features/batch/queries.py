@@ -5,11 +5,10 @@ from typing import Annotated
 import msgspec
 
 from girginosvm.core.action import Query, action
-from girginosvm.core.errors import NotFound, ProblemBody
+from girginosvm.core.errors import ErrorInfo, NotFound, ProblemBody
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.operation.queries import shown_problem
-from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 

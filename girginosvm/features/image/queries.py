@@ -3,13 +3,12 @@
 from typing import Annotated, Final
 
 from girginosvm.core.action import AgentRequest, ListQuery, Query, action
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import ErrorInfo, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import records
 from girginosvm.features.image.responses import Image, ImageCopy, Images, MirrorImages
-from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from girginosvm.features.operation.responses import ErrorInfo
+from girginosvm.core.errors import ErrorInfo
 
 
 class ImageCopy(msgspec.Struct, frozen=True, kw_only=True):

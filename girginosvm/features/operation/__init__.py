@@ -2,9 +2,10 @@
 
 from typing import Final
 
+from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.holdings import LEFT_OUT, Call, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.operation import commands, queries, responses, schema, service
+from girginosvm.features.operation import commands, queries, schema, service
 
 MANIFEST: Final = Feature(
     name="operation",
@@ -23,7 +24,7 @@ MANIFEST: Final = Feature(
             restore=Keep(),  # the restore itself deletes those that run
         ),
     ),
-    schema_names={responses.ErrorInfo: "ProblemShown"},
+    schema_names={ErrorInfo: "ProblemShown"},
     event_messages={
         "operation.given-up": "operation {kind} of {name} was marked as failed",
         "operation.pruned": "{count} old operations were deleted",

@@ -5,13 +5,13 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import ErrorInfo, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.operation import records
-from girginosvm.features.operation.responses import ErrorInfo, Operation, Operations
+from girginosvm.features.operation.responses import Operation, Operations
 from girginosvm.features.operation.service import part_of
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page

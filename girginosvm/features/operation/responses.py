@@ -3,15 +3,8 @@
 import msgspec
 
 from girginosvm.core.backup.transfer_rate import Transfer
+from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.texts.messages import Message
-
-
-class ErrorInfo(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An error: its code, and a description. ``detail_said``: code and values of the description, if it has them."""
-
-    code: str
-    detail: str
-    detail_said: Message | None = None
 
 
 class Operation(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
-from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
@@ -14,7 +14,6 @@ from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import shown_text
 from girginosvm.features.operation.queries import recent_operations
-from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339

@@ -4,9 +4,10 @@ from typing import Literal
 
 import msgspec
 
+from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.host.host_types import Limits
 from girginosvm.core.host.tuning_types import Pinning
-from girginosvm.features.operation.responses import ErrorInfo, Operation
+from girginosvm.features.operation.responses import Operation
 
 
 class Disk(msgspec.Struct, frozen=True):

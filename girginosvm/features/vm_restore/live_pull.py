@@ -84,10 +84,10 @@ class LivePull:
         earlier_bytes = 0
 
         def report(export: str, part: float) -> None:
-            progress(earlier_bytes + maps[export].bytes_before(int(part * disks[export].size_bytes)), total_bytes)
+            meter.record(earlier_bytes + maps[export].bytes_before(int(part * disks[export].size_bytes)), total_bytes)
 
         async with workers.restore_slots:
-            with workers.measure(self._operation) as progress:
+            with workers.measure(self._operation) as meter:
                 for export, disk in disks.items():
                     if disk.number not in self._complete:
                         await self._overlays.pull(self._work.vm.id, disk.path, partial(report, export))

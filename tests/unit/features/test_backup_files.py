@@ -11,7 +11,7 @@ from hypothesis import given, strategies
 from girginosvm.backup.guest_files import libguestfs
 from girginosvm.core.access import Role, is_allowed
 from girginosvm.core.backup.guest_files import Data, Question, ServeGuestFiles, escape_name, frame, unescape_name
-from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.errors import HostError, Problem, Unavailable
 from girginosvm.features.backup_check.commands import VerifyVmBackup
 from girginosvm.features.backup_check.reports import BeginCheckStage
 from girginosvm.features.backup_files import open_backups, requests
@@ -89,6 +89,19 @@ async def test_a_slow_start_continues_after_its_request_and_serves_later_ones(no
     assert len(node.context.workers.jobs) == 1
     node.let_pass(open_backups.IDLE_S)
     assert await node.closed() == [backup]
+
+
+async def test_a_backup_stays_open_after_a_slow_read_and_closes_with_the_agent(node, monkeypatch):
+    backup = node.back_up()
+    assert await node.answer(backup) == backup
+    errors = [RuntimeError("cannot schedule new futures after shutdown"), Unavailable("read-slow", "too slow")]
+
+    async def read(_fetch):
+        raise errors.pop()
+
+    monkeypatch.setattr(node.context, "read", read)
+    assert await node.closed() == [backup]
+    assert (errors, node.workers()[0].task.cancelled()) == ([], True)
 
 
 async def test_a_failure_is_reported_once_and_the_next_request_tries_again(node):

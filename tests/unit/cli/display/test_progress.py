@@ -293,3 +293,11 @@ def test_evacuation_summary_says_when_no_vm_is_running() -> None:
     value = {"node": "h2", "running": 3, "minutes_left": 8}
     assert evacuation_summary(value) == "VMs running on h2: 3. Time left: about 8 min."
     assert evacuation_summary({**value, "running": 0, "minutes_left": None}) == "No VM is running on h2."
+
+
+def test_reason_for_retries_is_printed_once() -> None:
+    printer = ProgressPrinter(out := io.StringIO(), False)
+    transfer = {"done_bytes": 0, "total_bytes": 0, "retrying": {"detail": "destination nas is full"}}
+    for _ in range(2):
+        printer.update({"step": "copying", "transfer": transfer})
+    assert out.getvalue() == "destination nas is full; trying again\ncopying\n"

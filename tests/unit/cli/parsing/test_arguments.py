@@ -267,6 +267,11 @@ def test_bandwidth_accepts_a_unit(command: str, text: str, mib_s: int) -> None:
     assert parse_line(f"{command} a --bandwidth {text}").parameters["bandwidth_mib_s"] == mib_s
 
 
+@pytest.mark.parametrize(("text", "seconds"), [("90", 90), ("2m", 120), ("1H", 3600)])
+def test_boot_timeout_accepts_a_unit(text: str, seconds: int) -> None:
+    assert parse_line(f"vm backup verify a --boot --boot-timeout {text}").parameters["boot_timeout_s"] == seconds
+
+
 @pytest.mark.parametrize(
     ("text", "reason"),
     [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.core.backup.transfer_rate import Transfer, TransferMeter
+from girginosvm.core.errors import ErrorInfo
 
 
 class Clock:
@@ -47,3 +48,11 @@ def test_a_lower_count_begins_a_new_measurement():
     run(meter, clock, 10, 1000)
     run(meter, clock, 2, 10)
     assert meter.read() == Transfer(20, 100_000, 10, 9998)
+
+
+def test_a_job_that_repeats_a_step_has_the_reason_and_no_time_left():
+    meter, error = TransferMeter(clock := Clock()), ErrorInfo("destination-full", "destination nas is full")
+    meter.retrying = error
+    assert meter.read() == Transfer(0, 0, retrying=error)
+    run(meter, clock, 10, 1000)
+    assert meter.read() == Transfer(10_000, 100_000, retrying=error)

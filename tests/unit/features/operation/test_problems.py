@@ -7,11 +7,10 @@ from typing import Any
 
 import pytest
 
-from girginosvm.core.errors import HostError
+from girginosvm.core.errors import ErrorInfo, HostError
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.event.queries import ListEvents
 from girginosvm.features.operation.queries import ShowOperation
-from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.features.vm.power import StartVm, StopVm

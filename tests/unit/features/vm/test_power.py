@@ -2,10 +2,9 @@
 
 import pytest
 
-from girginosvm.core.errors import Invalid
+from girginosvm.core.errors import ErrorInfo, Invalid
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.operation.queries import ListOperations
-from girginosvm.features.operation.responses import ErrorInfo
 from girginosvm.features.vm.power import StartVm, StopVm
 from girginosvm.features.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, Engine

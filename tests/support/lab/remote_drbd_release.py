@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 import time
 from ipaddress import IPv4Address
@@ -18,7 +19,9 @@ from msgspec.structs import replace
 from girginosvm.__main__ import main
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.hypervisor.backup import guest_export
 from girginosvm.hypervisor.libvirt import devices, disk_copy, domain_xml, host, migration
+from girginosvm.hypervisor.qemu_monitor import block_nodes, monitor
 from tests.support.lab.remote_replicas import RemoteReplicas
 
 # Each node reaches its own emulated host at this address, so that a VM has the same definition on both.
@@ -54,9 +57,16 @@ def set_disk_path(disk: ET.Element, path: str, original=domain_xml.set_disk_path
         ET.SubElement(source, "host", name=DRBD_ADDRESS)
 
 
+def nodes_with_devices(domain: Any) -> dict[str, Any]:
+    """QEMU names a DRBD device by its URL."""
+    nodes = [block["inserted"] for block in monitor(domain, "query-block") if "inserted" in block]
+    return block_nodes(domain) | {path: node for node in nodes for path in re.findall(r"/dev/drbd\d+", node["file"])}
+
+
 if __name__ == "__main__":
     host.DrbdReplicas = lambda _: NodeReplicas(DRBD_ADDRESS)
     domain_xml.set_disk_path = migration.set_disk_path = set_disk_path
     devices.LibvirtDevices.grow_disk = lambda *_: asyncio.sleep(0)  # NBD has no resize
     disk_copy._used_bytes = lambda *_: 0
+    guest_export.block_nodes = nodes_with_devices
     sys.exit(main())

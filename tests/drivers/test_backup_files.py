@@ -42,11 +42,12 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupNode]:
 @pytest.fixture(scope="module")
 def backup(node: BackupNode, tmp_path_factory: pytest.TempPathFactory) -> Any:
     system, data = tmp_path_factory.mktemp("system"), tmp_path_factory.mktemp("data")
-    for name in ("etc", "bin", "srv", "odd", "-it's $(a)\nb"):
+    for name in ("etc", "bin", "srv", "odd", "-it's $(a) b", "two\nlines"):
         (system / name).mkdir()
     (system / "etc/fstab").write_text("LABEL=system / ext4 defaults 0 1\nLABEL=data /srv ext4 defaults 0 2\n")
     (system / "etc/passwd").write_text("the guest's\n")
-    (system / "-it's $(a)\nb/empty").touch()
+    (system / "-it's $(a) b/empty").touch()
+    (system / "two\nlines/file").write_text("inside")
     for name in ODD_NAMES:
         (system / "odd" / os.fsdecode(name)).write_bytes(name)
     links = {"passwd": "/etc/passwd", "up": "../../../../etc", "shadow": "/etc/shadow", "loop": "loop"}
@@ -100,7 +101,10 @@ def test_any_name_is_listed_and_read(node: BackupNode, backup: Any) -> None:
     assert [download(node, backup, f"/odd/{name}")[1] for name in names] == sorted(ODD_NAMES)
     assert run_files(node, backup, r"/odd/\xff\xfe", "--output", "-").stdout == b"\xff\xfe"
     assert members(download(node, backup, "/odd")[1]) == {name: name for name in ODD_NAMES}
-    assert members(download(node, backup, "-it's $(a)\nb")[1]) == {b"empty": b""}
+    assert members(download(node, backup, "-it's $(a) b")[1]) == {b"empty": b""}
+    assert download(node, backup, "/two\nlines/file")[1] == b"inside"
+    status, refusal = download(node, backup, "/two\nlines")
+    assert (status, b"its path has a line break" in refusal) == (409, True)
 
 
 def test_links_stay_in_the_guest_and_special_files_are_refused(node: BackupNode, backup: Any) -> None:

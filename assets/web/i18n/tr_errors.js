@@ -1102,6 +1102,7 @@ export default {
   "the program {program} is not installed": "{program} programı kurulu değil",
   "choose one of the backup's file systems with --filesystem: {names}": "--filesystem ile yedekteki dosya sistemlerinden birini seçin: {names}",
   "the backup has no file {path}": "yedekte {path} dosyası yok",
+  "its path has a line break; download a directory above it, or single files": "yolunda satır sonu karakteri var; üst dizinlerden birini ya da dosyaları tek tek indirin",
   "it is neither a file nor a directory": "dosya ya da dizin değil",
   "it has too many entries for a list; download it instead": "listelenemeyecek kadar çok öğe içeriyor; bunun yerine indirin",
   "cannot read {path} in the backup: {reason}": "yedekteki {path} okunamıyor: {reason}",

@@ -125,6 +125,8 @@ class Browser:
         is_file = stat.S_ISREG(status.mode)
         if not is_file and not stat.S_ISDIR(status.mode):
             raise _unreadable(path, phrase("it is neither a file nor a directory"))
+        if not is_file and b"\n" in path:  # libguestfs passes it to a shell, which drops the line break
+            raise _unreadable(path, phrase("its path has a line break; download a directory above it, or single files"))
         send(guest_files.Content(escape_name(path), status.size_bytes if is_file else None))
         read = self._guestfs.read_file if is_file else self._guestfs.read_tar
         read(path, lambda data: send(guest_files.Data(data)))

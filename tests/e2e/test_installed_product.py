@@ -1,4 +1,4 @@
-"""The RPM on two hosts with systemd: services, a cluster with a center, a VM, a reboot, upgrade and removal."""
+"""The RPM on two hosts with systemd: services, a cluster, a VM, backups, a reboot, upgrade and removal."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import gzip
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -63,6 +64,39 @@ def check_upload(host: AlmaLinuxHost) -> None:
     host.girginosvm("image", "rm", "packed", "--yes")
 
 
+def add_destination(host: AlmaLinuxHost) -> None:
+    """A server on the host itself, which workers reach with rclone."""
+    host.run("mkdir", "/srv/dav")
+    host.run("systemd-run", "rclone", "serve", "webdav", "--addr", "127.0.0.1:8080", "--config=/dev/null", "/srv/dav")
+    wait_until(lambda: host.run("ss", "-Hltn", "sport = 8080").stdout, 60, "the WebDAV server")
+    options = ("--kind", "webdav", "--endpoint", "http://127.0.0.1:8080", "--insecure")
+    host.girginosvm("backup", "destination", "add", "dav", *options)
+
+
+def check_backups(host: AlmaLinuxHost, vm: str) -> None:
+    """The restrictions allow a backup of a running VM, its restore, and backups of the stopped copy and the center."""
+    (host.files / "root/key").write_text(host.girginosvm("backup", "key", "show")["key"])
+
+    def back_up(name: str) -> Any:
+        return host.girginosvm("vm", "backup", "show", host.girginosvm("vm", "backup", "run", name)["backup"])
+
+    def checksum(backup: Any) -> str:
+        restic = f"restic --no-cache -p /root/key -r /srv/dav/{backup['repository']}"
+        return host.run("bash", "-o", "pipefail", "-c", f"{restic} dump latest /disk0.raw | cksum").stdout
+
+    running = back_up(vm)
+    host.girginosvm("vm", "backup", "restore", running["id"], "--name", "copy", "--node", host.name)
+    stopped = back_up("copy")
+    assert (stopped["consistency"], checksum(stopped)) == ("stopped", checksum(running))
+    host.girginosvm("vm", "delete", "copy", "--purge", "--yes")
+
+    host.run("rm", "-rf", "/var/backups")  # AlmaLinux has none
+    archive = host.girginosvm("backup", "run", "--destination", "dav")["name"]
+    host.girginosvm("backup", "download", archive, "--destination", "dav")
+    host.girginosvm("restore", f"/var/backups/{archive}", "--key-file", "/root/key", "--replace-cluster", "--dry-run")
+    assert int(host.run("systemctl", "show", "-P", "NAccepted", "girginosvm-worker.socket").stdout) >= 5
+
+
 def check_watchdog(host: AlmaLinuxHost) -> None:
     """A service that no longer responds is restarted."""
     folder = host.files / "run/systemd/system/girginosvm.service.d"
@@ -104,6 +138,7 @@ def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
         host.start_services({"tiny": tiny})
     check_restrictions(center)
     check_upload(center)
+    add_destination(center)
 
     center.girginosvm("center", "promote", "--public-url", f"https://{center.address}:1997")
     token = center.girginosvm("membership", "token", "create")["token"]
@@ -124,6 +159,7 @@ def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
     report = node.run("girginosvm", "doctor", check=False)  # warns that there is no KVM
     assert report.returncode == 1, report.stdout
     assert "revert: ok" in center.run("girginosvm", "selftest", "--host", timeout=300).stdout
+    check_backups(center, "web")
 
     assert (len(center.qemu_processes()), node.qemu_processes()) == (1, [])
     center.girginosvm("vm", "migrate", "web", "--target", "h2", timeout=180)

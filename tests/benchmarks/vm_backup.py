@@ -7,6 +7,7 @@ qemu-nbd, whose processor time is counted; the others read the file. borg gets o
 
 from __future__ import annotations
 
+import compileall
 import contextlib
 import json
 import os
@@ -54,6 +55,7 @@ def main(folder: Path) -> None:
     os.environ.update(RESTIC_PASSWORD="bench", BORG_PASSPHRASE="bench", PYTHONPATH=str(CHECKOUT))
     os.environ.update(RESTIC_REPOSITORY=f"{folder}/restic", RESTIC_CACHE_DIR=f"{folder}/cache")
     os.environ.update(BORG_REPO=f"{folder}/borg", BORG_BASE_DIR=f"{folder}/borg-cache")
+    compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)  # as in the executable; each run would compile otherwise
     os.chdir(folder)
     _fill_disk(Path(DISK))
     _compare()

@@ -133,6 +133,16 @@ class ChunkedQuery(Query, frozen=True, kw_only=True):
     after: Annotated[str, field("Continue here: `next` of the previous answer.", max_length=200)] = ""
 
 
+class StreamedQuery(Query, frozen=True, kw_only=True):
+    """A query whose result is too large to be held as objects, but has to come from one read transaction."""
+
+    fields: Annotated[str, field("Only these fields, separated by commas.", max_length=500)] = ""
+
+    @abstractmethod
+    def fetch(self, reader: Any) -> dict[str, object]:
+        """Return the fields of the response. A long list is an iterator of pages, which reads them one by one."""
+
+
 class Precondition(msgspec.Struct, frozen=True):
     """The condition of a conditional write (``If-Match``).
 

@@ -61,6 +61,7 @@ FEATURES: Final = (
     "backup_policy",
     "restore_test",
     "backup_files",
+    "inventory",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core.action import AgentRequest, Command, Query, Request, StreamingRequest
+from girginosvm.core.action import AgentRequest, Command, Query, Request, StreamedQuery, StreamingRequest
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.messages import Message
@@ -220,7 +220,7 @@ def _can_wait(kind: type[Request]) -> bool:
 
 
 def _has_etag(kind: type[Request]) -> bool:
-    return kind.action.method == "GET" and not issubclass(kind, StreamingRequest)
+    return kind.action.method == "GET" and not issubclass(kind, (StreamingRequest, StreamedQuery))
 
 
 def _responses(kind: type[Request], schema: Any, operation_schema: Any) -> dict[str, Any]:
@@ -253,7 +253,8 @@ def _streaming_responses(kind: type[StreamingRequest]) -> dict[int, Any]:
 def _response(kind: type[Request], schema: Any) -> dict[str, Any]:
     response: dict[str, Any] = {"description": kind.action.summary}
     if kind.action.method == "GET":
-        response["headers"] = {name: {"$ref": f"#/components/headers/{name}"} for name in _RESPONSE_HEADERS}
+        names = (name for name in _RESPONSE_HEADERS if name != "ETag" or _has_etag(kind))
+        response["headers"] = {name: {"$ref": f"#/components/headers/{name}"} for name in names}
     if schema is not None:
         response["content"] = {"application/json": {"schema": schema}}
     return response

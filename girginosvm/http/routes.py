@@ -16,13 +16,25 @@ from aiohttp import web
 
 from girginosvm.core import access
 from girginosvm.core.access import Actor
-from girginosvm.core.action import AgentRequest, Command, ListQuery, Precondition, Query, Request, StreamingRequest
-from girginosvm.core.errors import Invalid, NotFound, PreconditionFailed, field_error
+from girginosvm.core.action import (
+    AgentRequest,
+    Command,
+    ListQuery,
+    Precondition,
+    Query,
+    Request,
+    StreamedQuery,
+    StreamingRequest,
+)
+from girginosvm.core.errors import Invalid, NotFound, PreconditionFailed
+from girginosvm.core.field_selection import selected_fields
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import credentials, decode, request_body
 from girginosvm.http.backend import Backend, Caller, Result
 from girginosvm.http.decode import ReadOptions, read_option_names
+from girginosvm.http.large_responses import send_compressed_json
+from girginosvm.http.limits import ConcurrencyLimit
 from girginosvm.http.listener import mark_authenticated
 from girginosvm.http.problems import invalid_header
 
@@ -47,6 +59,9 @@ class Routes:
         self._backend = backend
         self._streaming_handlers = streaming_handlers
         self._queries_by_path = {kind.action.path: kind for kind in registry.queries.values()}
+        self._streamed_queries = ConcurrencyLimit(
+            phrase("large requests"), "too-many-large-requests", maximum=8, max_per_actor=2
+        )
 
     def routes(self) -> list[web.RouteDef]:
         """Return all routes. Literal paths come first, so that ``/v1/images/pull`` is not taken for an image name."""
@@ -73,7 +88,7 @@ class Routes:
             mark_authenticated(request, caller.actor.id)
         return caller
 
-    async def _query(self, kind: type[Query], request: web.Request) -> web.Response:
+    async def _query(self, kind: type[Query], request: web.Request) -> web.StreamResponse:
         caller = await self._authenticate(request, kind)
         parameters = decode.parse_query(request.query)
         options = decode.decode_request(
@@ -83,7 +98,13 @@ class Routes:
             from_text=True,
         )
         query = decode.decode_request(kind, request.match_info, parameters, from_text=True)
-        result = await self._backend.query(query, _actor(caller), min_index=_min_index(request), fresh=options.fresh)
+        run = partial(self._backend.query, query, _actor(caller), min_index=_min_index(request), fresh=options.fresh)
+        if isinstance(query, StreamedQuery):
+            with self._streamed_queries.acquire(_actor(caller)):
+                result = await run()
+                headers = _result_headers(result, await self._backend.leader_age_ms())
+                return await send_compressed_json(request, result.value, headers)
+        result = await run()
         value = select_fields(result.value, options.fields or getattr(query, "fields", ""), kind.action.response)
         return json_response(
             request, result, value, kind.action.status, leader_age_ms=await self._backend.leader_age_ms()
@@ -207,6 +228,15 @@ def client_has(request: web.Request, tag: str) -> bool:
     return tag in [known.strip().removeprefix("W/") for known in request.headers.get("If-None-Match", "").split(",")]
 
 
+def _result_headers(result: Result, leader_age_ms: int | None) -> dict[str, str]:
+    headers = {"X-Applied-Index": str(result.index), "Cache-Control": "no-store"}
+    if leader_age_ms is not None:
+        headers["X-Leader-Age-Ms"] = str(leader_age_ms)
+    if result.replayed:
+        headers["Idempotency-Replayed"] = "true"
+    return headers
+
+
 def json_response(
     request: web.Request, result: Result, value: Any, status: int, *, leader_age_ms: int | None = None
 ) -> web.Response:
@@ -215,11 +245,7 @@ def json_response(
     The response to a GET has an ETag; it is 304 if the client has the same one (RFC 9110, 13.1.2, weak comparison).
     ``leader_age_ms`` tells the client how old the data may be.
     """
-    headers = {"X-Applied-Index": str(result.index), "Cache-Control": "no-store"}
-    if leader_age_ms is not None:
-        headers["X-Leader-Age-Ms"] = str(leader_age_ms)
-    if result.replayed:
-        headers["Idempotency-Replayed"] = "true"
+    headers = _result_headers(result, leader_age_ms)
     if value is None:
         return web.Response(status=204, headers=headers)
     data = msgspec.json.encode(value)
@@ -240,18 +266,11 @@ def select_fields(value: Any, wanted: str, response_type: Any) -> Any:
     """
     if not wanted:
         return value
-    names = [name.strip().lower() for name in wanted.split(",") if name.strip()]
     is_struct = isinstance(response_type, type) and issubclass(response_type, msgspec.Struct)
     hints = typing.get_type_hints(response_type) if is_struct else {}
     item = typing.get_args(hints["items"])[0] if "items" in hints else response_type
-    if isinstance(item, type) and issubclass(item, msgspec.Struct):
-        unknown = [name for name in names if name not in item.__struct_encode_fields__]
-        if unknown:
-            known = ", ".join(item.__struct_encode_fields__)
-            detail = phrase(
-                "unknown field {unknown}; available: {known}", unknown=", ".join(unknown)[:200], known=known
-            )
-            raise Invalid("fields-unknown", detail, errors=(field_error("/fields", detail),))
+    has_fields = isinstance(item, type) and issubclass(item, msgspec.Struct)
+    names = selected_fields(wanted, item.__struct_encode_fields__ if has_fields else None)
     data = msgspec.to_builtins(value)
     if "items" in hints:
         return {**data, "items": [{name: row[name] for name in names if name in row} for row in data["items"]]}

@@ -53,7 +53,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ],
     ("raft/single_node.py", "code"): ["journal-full", "journal-faulty"],
     ("http/decode.py", "'query-invalid' if from_text else 'body-invalid'"): ["query-invalid", "body-invalid"],
-    ("http/limits.py", "self._code"): ["too-many-listeners", "too-many-uploads"],
+    ("http/limits.py", "self._code"): ["too-many-large-requests", "too-many-listeners", "too-many-uploads"],
     # Forwarded from another problem, or injected into the fake host by a test.
     ("core/errors.py", "body.code"): [],
     ("features/vm_backup/scan.py", "code"): [],

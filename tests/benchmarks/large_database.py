@@ -89,6 +89,14 @@ def measure_pages(node: Node) -> None:
         readers.close()
 
 
+def measure_inventory(node: Node) -> None:
+    began = time.perf_counter()
+    status, body = node.get_bytes("/v1/admin/inventory")
+    duration_s = time.perf_counter() - began
+    assert (status, len(json.loads(body)["vms"]) > VM_COUNT) == (200, True)
+    print_row(f"{VM_COUNT:,} VMs: inventory", f"{duration_s:,.1f} s", f"{len(body) / 2**20:,.0f} MiB of JSON")
+
+
 def measure_event_latency(node: Node) -> None:
     """Measure the time from a request until a client of the event stream receives the change, 20 times."""
     connection = UnixConnection(node.root / "run/girginosvm/agent.sock")
@@ -136,6 +144,7 @@ def measure(node: Node) -> Node:
     print_row(f"{VM_COUNT:,} VMs: fill the database", f"{time.perf_counter() - began:,.1f} s", "rows copied by SQL")
     restarted_node = Node(node.root, GIRGINOSVM_TOKEN="bench-token-of-this-run-and-no-other").ready()
     measure_pages(restarted_node)
+    measure_inventory(restarted_node)
     measure_event_latency(restarted_node)
     measure_creates(restarted_node)
     return restarted_node

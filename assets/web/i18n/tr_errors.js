@@ -1021,6 +1021,7 @@ export default {
   "{method} {path} does not support Idempotency-Key": "{method} {path}, Idempotency-Key desteklemiyor",
   "send it without the key; check the result before a repetition": "anahtar olmadan gönderin; yinelemeden önce sonucu denetleyin",
   "uploads": "yükleme",
+  "large requests": "büyük istek",
   "cannot save the upload": "yüklenen dosya kaydedilemiyor",
   "the request has no body; send the file as the body": "isteğin gövdesi yok; dosyayı gövde olarak gönderin",
   "upload stopped: less than {min_bytes_per_timeout} bytes were received in {stall_timeout_s} s": "yükleme durdu: {stall_timeout_s} sn içinde {min_bytes_per_timeout} bayttan az veri alındı",

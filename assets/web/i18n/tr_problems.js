@@ -370,6 +370,7 @@ export default {
   "title.token-missing": "Belirteç bulunamadı",
   "title.token-weak": "Yapılandırmadaki yönetici belirteci güvenli değil",
   "title.too-many-devices": "Sanal makineye bu türden başka aygıt eklenemez",
+  "title.too-many-large-requests": "Aynı anda çok fazla büyük istek var",
   "title.too-many-listeners": "Çok fazla canlı akış açık",
   "title.too-many-uploads": "Aynı anda çok fazla yükleme var",
   "title.too-many-waiting": "Düğüm değişikliklere yetişemiyor",

@@ -11,7 +11,7 @@ import msgspec
 
 from girginosvm.core import access, codec
 from girginosvm.core.access import Actor
-from girginosvm.core.action import SINGLETON_KEY, Command, Precondition, Query, Request
+from girginosvm.core.action import SINGLETON_KEY, Command, Precondition, Query, Request, StreamedQuery
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
 from girginosvm.core.codec import Envelope, ExpectedRows, Outcome
@@ -32,6 +32,7 @@ from girginosvm.core.ids import normalize_id
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
+from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
 from girginosvm.http.backend import Result
 from girginosvm.state import sqlite as dbs
@@ -39,6 +40,7 @@ from girginosvm.state.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.state.reader import Reader, ReaderPool, Viewpoint
 
 _MAX_CACHED_ROWS: Final = 200
+_STREAMED_QUERY_DEADLINE_S: Final = 120.0
 S = TypeVar("S", bound=msgspec.Struct)
 _MAX_ATTEMPTS: Final = 5
 _FIRST_RETRY_S: Final = 0.25
@@ -103,6 +105,8 @@ class Executor:
         self._hashing_limiter = hashing_limiter or HashingLimiter()
         self._clock = clock
         self._random_source = random_source
+        # One at a time: several would take all threads that read the database.
+        self._streamed_query_lock = asyncio.Lock()
         self._deduplicator: RequestDeduplicator[Result] = RequestDeduplicator()
         self.preflight_checks: dict[type[Command], PreflightCheck] = {}
 
@@ -141,14 +145,19 @@ class Executor:
         return msgspec.structs.replace(result, replayed=True) if replayed else result
 
     async def query(self, query: Query, actor: Actor) -> Result:
-        """Run a query on the local database, in one transaction."""
+        """Run a query on the local database, in one transaction. A streamed one returns JSON in the format gzip."""
         access.authorize(actor, type(query).action.permission)
         viewpoint = await self._viewpoint()
 
         def fetch(reader: Reader) -> Result:
             reader.viewpoint, reader.role = viewpoint, actor.role
-            return Result(value=self._resolve_names(query, reader).fetch(reader), index=reader.applied_index)
+            resolved = self._resolve_names(query, reader)
+            value = fetch_as_gzip(resolved, reader) if isinstance(resolved, StreamedQuery) else resolved.fetch(reader)
+            return Result(value=value, index=reader.applied_index)
 
+        if isinstance(query, StreamedQuery):
+            async with self._streamed_query_lock:
+                return await self._readers.read(fetch, deadline_s=_STREAMED_QUERY_DEADLINE_S)
         if query.computes_long:
             return await self._readers.read(fetch)
         # The result depends on the query, the database, the viewpoint and the role only. Large pages would take too

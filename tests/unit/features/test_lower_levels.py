@@ -48,7 +48,7 @@ def test_every_query_answers(older: Engine) -> None:
         query = example(kind, older)
         is_about_one_object = any(field.required for field in msgspec.structs.fields(kind))
         with contextlib.suppress(NotFound, Conflict) if is_about_one_object else contextlib.nullcontext():
-            assert msgspec.json.encode(query.fetch(older.reader))
+            assert msgspec.json.encode(query.fetch(older.reader), enc_hook=list)  # pages of streamed ones
 
 
 def test_every_kind_of_object_can_be_looked_up(older: Engine) -> None:

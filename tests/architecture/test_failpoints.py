@@ -24,6 +24,7 @@ DRIVER_FILES = (
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",
     "hypervisor/net/",
+    "hypervisor/release/",
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",
     "hypervisor/systemd_units.py",  # only reads

@@ -36,6 +36,10 @@ def main() -> int:
         from girginosvm.hypervisor.storage.image_files import reader
 
         return reader.main(words[1:])
+    if command == "__scan-disks":
+        from girginosvm.hypervisor.disks import scan
+
+        scan.main(words[1:])
     if command == "__shut-down-guests":
         from girginosvm.daemon import guest_shutdown
 

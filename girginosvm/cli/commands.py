@@ -216,6 +216,8 @@ def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple
         return by_name["net pool import"], 3
     if list(words[:2]) == ["ha", "drill"] and any(word.partition("=")[0] in ("--node", "--domain") for word in words):
         return by_name["ha what-if"], 2
+    if best[0] and best[0]["name"] == "storage disk list" and "--physical" in words:
+        return by_name["storage disk list --physical"], best[1]
     if best[0] is None and words:
         alias, length = aliases.match_alias(by_name, words)
         return by_name.get(alias), length

@@ -100,12 +100,12 @@ class CliError(Exception):
 
 
 def exit_code_of(command: str, value: Any) -> int:
-    """Return the exit code for a successful answer. Only `quorum` and `doctor` have other codes than 0."""
+    """Return the exit code for a successful answer. Only the commands that check something have other codes than 0."""
     match command:
         case "quorum":
             return 0 if value["quorum"] else EXIT_CODES["NoQuorum"]
-        case "doctor":
-            return {"ok": 0, "warn": 1}.get(value["verdict"], 2)
+        case "doctor" | "storage health":
+            return {"ok": 0, "unknown": 1, "warn": 1}.get(value["verdict"], 2)
         case _:
             return 0
 

@@ -62,6 +62,7 @@ FEATURES: Final = (
     "restore_test",
     "backup_files",
     "inventory",
+    "storage_health",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -12,6 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
+from girginosvm.core.host.disk_types import DiskScan, ScanOrder
 from girginosvm.core.host.host_types import (
     DiskCopySpec,
     DiskSpec,
@@ -393,6 +394,14 @@ class Facts(Protocol):
         ...
 
 
+class Disks(Protocol):
+    """The physical disks of this host. A witness has this driver, too."""
+
+    async def scan(self, order: ScanOrder) -> DiskScan:
+        """Examine all disks and the paths of the order, without waking a disk. What hangs is reported as such."""
+        ...
+
+
 class Host(Protocol):
     """All drivers of one host, real or fake."""
 
@@ -418,6 +427,7 @@ class Host(Protocol):
     guest_agents: GuestAgents
     guest_probes: GuestProbes
     usage: Usage
+    disks: Disks
     warm_standbys: WarmStandbys
 
     async def close(self) -> None:

@@ -620,6 +620,12 @@ CREATE TABLE snapshot (
   consistency TEXT NOT NULL, memory_path TEXT NOT NULL, hardware TEXT NOT NULL, schedule TEXT NOT NULL,
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL, processor TEXT NOT NULL DEFAULT '', UNIQUE (vm, name)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE storage_health (
+  node TEXT NOT NULL, kind TEXT NOT NULL, key TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
+  state TEXT NOT NULL, findings TEXT NOT NULL, model TEXT NOT NULL, serial TEXT NOT NULL, media TEXT NOT NULL,
+  size_bytes INTEGER NOT NULL, pools TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (node, kind, key)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX storage_health_state ON storage_health (state);
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
   role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')), token_hash TEXT NOT NULL UNIQUE,

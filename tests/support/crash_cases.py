@@ -427,7 +427,7 @@ CRASH_CASES = (
         "agent start",
         "agent/facts.observe agent/facts.capabilities agent/facts.processor "
         "agent/images.remove_leftovers agent/volumes.remove_leftovers "
-        "agent/volumes.facts agent/propose agent/usage.read",
+        "agent/volumes.facts agent/propose agent/usage.read agent/disks.scan",
         restart_agent,
     ),
     CrashCase("long log", "raft/journal.roll raft/journal.drop raft/machine.checkpoint", fill_log),

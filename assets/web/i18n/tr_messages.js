@@ -540,6 +540,8 @@ export default {
   "says.ha.disk-lost": "disklerinin {node} üzerindeki kopyası arızalandı, bu yüzden sanal makine {standby} düğümüne taşınıyor",
   "says.ha.uplink-lost": "{node} üzerinde {bridge} köprüsünün altındaki ağ kartının bağlantısı yok, bu yüzden sanal makine {standby} düğümüne taşınıyor",
   "says.event.vm.device-lost": "{name} sanal makinesi düğümünden ayrılıyor: {why}",
+  "says.event.storage.problem": "{name} düğümünde {why}",
+  "says.event.storage.problem-ended": "{name} düğümünde {part} için artık bilinen bir sorun yok",
   "says.event.node.uplink-lost": "{name} düğümünde {bridge} köprüsünün altındaki ağ kartının bağlantısı yok",
   "says.event.node.uplink-back": "{name} düğümünde {bridge} köprüsünün bağlantısı artık eksik değil",
   "says.event.node.failback-asked": "{name} düğümünden devredilen sanal makinelerin geri dönmesi istendi: {count}",

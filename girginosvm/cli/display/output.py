@@ -32,6 +32,7 @@ _OFF_AT_ZERO: Final = ("dead_after_ms", "replace_after_s")
 # Nested lists of texts that do not fit into a table: the columns before the text, the text, and the line below it.
 _TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
     "checks": (("state", "name"), "says", "next"),
+    "parts": (("state", "node"), "says", "next"),
     "by_hand": ((), "command", "what"),
 }
 # The columns of nested lists.

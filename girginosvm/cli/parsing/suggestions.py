@@ -19,7 +19,6 @@ _PLANNED_COMMANDS: Final = (
     "module disable",
     "module license",
     "module audit",
-    "storage health",
     "update check",
     "update apply",
     "update rollback",

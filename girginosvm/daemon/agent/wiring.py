@@ -53,7 +53,8 @@ from girginosvm.features.vm.commands import CreateVm
 from girginosvm.http.backend import Result
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import PeerClient
-from girginosvm.hypervisor.drivers import Host
+from girginosvm.hypervisor.disks.driver import HostDisks
+from girginosvm.hypervisor.drivers import Disks, Host
 from girginosvm.hypervisor.fake.probes import FakeProbes
 from girginosvm.hypervisor.tcp_probes import TcpProbes
 from girginosvm.raft.ipc.client import RaftClient
@@ -330,7 +331,17 @@ def register_preflight_checks(
 
 
 class _WitnessHost:
-    """The host drivers of a witness, which has no hypervisor. Every use raises Conflict."""
+    """The host drivers of a witness, which has no hypervisor. Each use of one but ``disks`` raises Conflict."""
+
+    def __init__(self, config: Settings) -> None:
+        self.disks: Disks
+        if config.fake_host:
+            from girginosvm.hypervisor.fake.disks import FakeDisks
+            from girginosvm.hypervisor.fake.state import FakeHostState
+
+            self.disks = FakeDisks(FakeHostState(config.path("fake-host.json")))
+        else:
+            self.disks = HostDisks(config.runtime_path())
 
     def __getattr__(self, name: str) -> Any:
         raise Conflict("witness-only", phrase("this node is a witness: it has no VMs, images or disks"))
@@ -342,7 +353,7 @@ class _WitnessHost:
 def _open_host(config: Settings) -> Host:
     """Return the drivers for libvirt, or for the simulated host. Each is imported only if it is used."""
     if config.witness:
-        return cast(Host, _WitnessHost())
+        return cast(Host, _WitnessHost(config))
     if config.fake_host:
         from girginosvm.hypervisor.fake.host import FakeHost
 

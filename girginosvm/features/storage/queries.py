@@ -154,7 +154,8 @@ class ListPools(ListQuery, frozen=True, kw_only=True):
     response=RetainedDisks,
 )
 class ListDisks(ListQuery, frozen=True, kw_only=True):
-    """Retained disks use space until you delete them with `storage disk delete`."""
+    """Retained disks use space until you delete them with `storage disk delete`. For the disks of the hosts:
+    `storage disk list --physical`."""
 
     def fetch(self, reader: Reader) -> RetainedDisks:
         names = {

@@ -7,6 +7,7 @@ from pathlib import Path
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.drivers import (
     CloudInitSeeds,
+    Disks,
     Domains,
     Facts,
     Images,
@@ -20,6 +21,7 @@ from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.disk_exports import FakeDiskExports
+from girginosvm.hypervisor.fake.disks import FakeDisks
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
@@ -78,6 +80,7 @@ class FakeHost:
         self.firmware: FirmwareStates = with_failpoints(FakeFirmwareStates(self.state, domains), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(FakeGuestAgents(self.state, domains), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")
+        self.disks: Disks = with_failpoints(FakeDisks(self.state), "disks")
         self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(FakeWarmStandbys(self.state, domains), "warm_standbys")
 

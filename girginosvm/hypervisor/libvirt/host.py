@@ -11,9 +11,11 @@ from girginosvm.hypervisor.backup.driver import LibvirtDiskExports
 from girginosvm.hypervisor.backup.overlays import LibvirtOverlays
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
+from girginosvm.hypervisor.disks.driver import HostDisks
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
 from girginosvm.hypervisor.drivers import (
     CloudInitSeeds,
+    Disks,
     Domains,
     Facts,
     Images,
@@ -102,6 +104,7 @@ class LibvirtHost:
         self.firmware: FirmwareStates = with_failpoints(LibvirtFirmwareStates(self._connection), "firmware")
         self.guest_agents: GuestAgents = with_failpoints(LibvirtGuestAgents(self._connection), "guest_agents")
         self.guest_probes: GuestProbes = with_failpoints(LibvirtGuestProbes(self._connection), "guest_probes")
+        self.disks: Disks = with_failpoints(HostDisks(runtime_dir), "disks")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(LibvirtWarmStandbys(self._connection), "warm_standbys")
 

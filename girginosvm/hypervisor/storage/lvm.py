@@ -95,9 +95,16 @@ class _VolumeGroup(msgspec.Struct, frozen=True):
     vg_missing_pv_count: str
 
 
+class _PhysicalVolume(msgspec.Struct, frozen=True):
+    """A row of pvs(8)."""
+
+    pv_name: str
+
+
 class _Rows(msgspec.Struct, frozen=True):
     lv: tuple[LogicalVolume, ...] = ()
     vg: tuple[_VolumeGroup, ...] = ()
+    pv: tuple[_PhysicalVolume, ...] = ()
 
 
 class _Report(msgspec.Struct, frozen=True):
@@ -105,7 +112,7 @@ class _Report(msgspec.Struct, frozen=True):
 
 
 async def _report(program: str, fields: str, selection: str) -> _Rows:
-    """Return what lvs or vgs knows of the selected objects: no rows when there are none, or when LVM is missing."""
+    """Return what lvs, vgs or pvs knows of the selected objects: no rows if there are none, or if LVM is missing."""
     # Without a lock it does not wait for changes, which would delay the work on all VMs.
     options = ("--nolocking", "--reportformat", "json", "--units", "b", "--nosuffix", "--options", fields)
     try:
@@ -136,6 +143,12 @@ async def group_uuid(group: str) -> str | None:
     """Return the UUID of a volume group, or None if this host does not have it."""
     groups = (await _report("vgs", _GROUP_FIELDS, f'vg_name="{group}"')).vg
     return groups[0].vg_uuid if groups else None
+
+
+async def physical_volumes(group: str) -> list[str]:
+    """Return the devices of a volume group. That of a missing one is an empty text."""
+    volumes = (await _report("pvs", "pv_name", f'vg_name="{group}"')).pv
+    return [volume.pv_name if volume.pv_name.startswith("/") else "" for volume in volumes]
 
 
 def missing_group(group: str) -> HostError:

@@ -223,5 +223,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "backup_policy",
             "restore_test_schedule",
             "restore_test",
+            "storage_health",
         ],
     ]

@@ -58,6 +58,7 @@ from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
+from girginosvm.features.storage_health.commands import ReportStorageHealth
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.adopted_disks import ReportAdoptedVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
@@ -114,6 +115,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "MoveBeforeShutdown": lambda: MoveBeforeShutdown(vm="v", node=NODE),
     "EndHostShutdown": lambda: EndHostShutdown(node=NODE),
     "FailBackAutomatically": lambda: FailBackAutomatically(vm="v", node=NODE, epoch=0),
+    "ReportStorageHealth": lambda: ReportStorageHealth(node=NODE, parts=()),
     "ReportLostUplinks": lambda: ReportLostUplinks(node=NODE, bridges=()),
     "MoveAfterLostDevice": lambda: MoveAfterLostDevice(vm="v", node=NODE, generation=1),
     "MoveVmAway": lambda: MoveVmAway(vm="v", node=NODE),

@@ -56,6 +56,7 @@ UNNUMBERED = {
     "ReportAcceptance",  # names the log index of its request
     "ReportAdoptedVm",  # is sent once
     "ReportKeptCopy",  # only the first one counts
+    "ReportStorageHealth",  # is repeated until the database has it
     "ReportLostUplinks",  # is repeated until the database has it
     "ReportVoters",  # is repeated until the database has it
     "ReportMigrationStep",

@@ -73,6 +73,8 @@ class NodeContext:
         check_ownership: Callable[[bool], Awaitable[str]] = _no_doubt,
         reconciler_errors: Callable[[], list[str]] = list,
         is_fully_connected: Callable[[], Awaitable[bool]] = _always,
+        is_leader: Callable[[], Awaitable[bool]] = _always,
+        has_leader: Callable[[], Awaitable[bool]] = _always,
         silence_at_leader_ms: Callable[[str], Awaitable[int]] = _no_silence,
         open_probes: Callable[[], Probes] | None = None,
         workers: Workers | None = None,
@@ -111,12 +113,18 @@ class NodeContext:
         self.reconciler_errors = reconciler_errors
         # Returns whether this node follows a leader, and has all connections to other members that it needs.
         self.is_fully_connected = is_fully_connected
+        # Returns whether this node leads. For a moment, two nodes may believe that.
+        self.is_leader = is_leader
+        # Returns whether this node is in contact with a leader, and so with a quorum.
+        self.has_leader = has_leader
         # Returns for how long the leader has had no message from a node; 0 if no leader answers.
         self.silence_at_leader_ms = silence_at_leader_ms
         # Returns a sender of probes to other nodes. Without it, the fast rule never applies.
         self.open_probes = open_probes
         # The nodes that have failed by the fast rule, with the ms of their silence. ``liveness`` keeps it current.
         self.silent_nodes: dict[str, int] = {}
+        # The VMs that have crashed and are started again. ``vm`` adds them; ``alert`` reports and removes them.
+        self.crashed_vms: set[str] = set()
         self.own_takeovers = OwnTakeovers(clock)
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
         self.selftest_lock = asyncio.Lock()

@@ -63,6 +63,7 @@ FEATURES: Final = (
     "backup_files",
     "inventory",
     "storage_health",
+    "alert",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -11,6 +11,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm snapshot list": ("name", "created_at", "consistency", "reserved_bytes", "note"),
     "vm backup list": ("id", "vm_name", "taken_at", "destination", "state", "consistency", "sent_bytes", "protected"),
     "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result", "created_by"),
+    "alert list": ("severity", "state", "rule", "since", "text", "id"),
+    "alert rule list": ("name", "enabled", "severity", "delay", "alerts", "text"),
     "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
     "backup key list": ("id", "current", "origin", "created_at", "confirmed_at"),
     "backup destination list": ("name", "kind", "location", "id"),

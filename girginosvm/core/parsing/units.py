@@ -47,6 +47,12 @@ def parse_duration_s(text: str) -> int:
     return round(sum(float(number.replace(",", ".")) * _SECONDS[unit] for number, unit in parts))
 
 
+def format_duration(seconds: int) -> str:
+    """Return a duration as ``parse_duration_s`` accepts it, such as ``1h30m``. It is empty for 0."""
+    parts = {"d": seconds // 86_400, "h": seconds // 3600 % 24, "m": seconds // 60 % 60, "s": seconds % 60}
+    return "".join(f"{count}{unit}" for unit, count in parts.items() if count)
+
+
 def parse_dead_after_ms(text: str) -> int:
     """Return the milliseconds of ``800ms``, ``1.5s`` or ``2m``, and 0 for ``off``. Raises ValueError.
 

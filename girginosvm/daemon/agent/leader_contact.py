@@ -9,7 +9,7 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem
 from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
-from girginosvm.raft.status import Status, has_all_connections
+from girginosvm.raft.status import Status, has_all_connections, has_leader
 
 OUTDATED_AFTER_MS: Final = 60_000  # from then on, tokens and users may have been revoked without this node knowing
 CACHE_MS: Final = 200
@@ -74,8 +74,22 @@ class LeaderContact:
 
 async def is_fully_connected(status: Callable[[], Awaitable[Status]]) -> bool:
     """Return whether the Raft process answers in time, and has all its connections."""
+    return await _answers_and(has_all_connections, status)
+
+
+async def is_leader(status: Callable[[], Awaitable[Status]]) -> bool:
+    """Return whether the Raft process answers in time, and leads."""
+    return await _answers_and(lambda answer: answer.role == "leader", status)
+
+
+async def follows_or_leads(status: Callable[[], Awaitable[Status]]) -> bool:
+    """Return whether the Raft process answers in time, and has a leader or is one."""
+    return await _answers_and(has_leader, status)
+
+
+async def _answers_and(condition: Callable[[Status], bool], status: Callable[[], Awaitable[Status]]) -> bool:
     try:
         async with asyncio.timeout(_STATUS_TIMEOUT_S):
-            return has_all_connections(await status())
+            return condition(await status())
     except (Problem, TimeoutError):
         return False

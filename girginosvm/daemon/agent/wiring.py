@@ -17,7 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager
-from girginosvm.daemon.agent.leader_contact import LeaderContact, is_fully_connected
+from girginosvm.daemon.agent.leader_contact import LeaderContact, follows_or_leads, is_fully_connected, is_leader
 from girginosvm.daemon.agent.reporter import Propose, Reporter
 from girginosvm.daemon.agent.vm_ownership import VmOwnership
 from girginosvm.daemon.api import preflight
@@ -181,6 +181,8 @@ def _build_context(
         check_ownership=ownership.block_reason,
         reconciler_errors=base.controllers.current_errors,
         is_fully_connected=partial(is_fully_connected, raft_client.status),
+        is_leader=partial(is_leader, raft_client.status),
+        has_leader=partial(follows_or_leads, raft_client.status),
         silence_at_leader_ms=raft_client.silence_at_leader_ms,
         open_probes=partial(FakeProbes, identity.member) if base.config.fake_host else TcpProbes,
         # A simulated host has no guests that need the processors more.

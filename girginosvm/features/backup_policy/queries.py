@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import field
+from girginosvm.core.parsing.units import format_duration
 from girginosvm.features.backup_destination.records import get_destination
 from girginosvm.features.backup_policy import selection
 from girginosvm.features.backup_policy.records import Policy, get_policy
@@ -90,15 +91,15 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
         vms=tuple(db.column(names, (msgspec.json.encode(chosen.vms).decode(),))),
         center=chosen.center,
         cron=settings.cron,
-        window=_format_duration(settings.window_ms // 1000),
+        window=format_duration(settings.window_ms // 1000),
         bandwidth_mib_s=settings.bandwidth_mib_s,
         keep_last=settings.retention.last,
         keep_daily=settings.retention.daily,
         keep_weekly=settings.retention.weekly,
         keep_monthly=settings.retention.monthly,
-        keep_deleted=_format_duration(settings.keep_deleted_ms // 1000) or "forever",
+        keep_deleted=format_duration(settings.keep_deleted_ms // 1000) or "forever",
         keep_inherited=bool(policy.inherited_index),
-        restore_test=_format_duration(settings.restore_test_ms // 1000) or "off",
+        restore_test=format_duration(settings.restore_test_ms // 1000) or "off",
         enabled=settings.enabled,
         next_at=rfc3339(policy.next_ms) if state in ("waiting", "running") else None,
         ends_at=rfc3339(policy.ends_ms) if policy.ends_ms else None,
@@ -113,12 +114,6 @@ def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
         selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
         remaining_vms=selection.count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
     )
-
-
-def _format_duration(seconds: int) -> str:
-    """Return a duration as `backup policy set` accepts it, such as 1h30m."""
-    parts = {"d": seconds // 86_400, "h": seconds // 3600 % 24, "m": seconds // 60 % 60, "s": seconds % 60}
-    return "".join(f"{count}{unit}" for unit, count in parts.items() if count)
 
 
 @action(

@@ -1,0 +1,29 @@
+"""All rules. To add one, write a ``Rule`` and list it in its module; that needs no feature level."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.features.alert.lifecycle import RuleSettings
+from girginosvm.features.alert.rules import backups, findings, nodes, storage, vms
+from girginosvm.features.alert.rules.rule import Rule
+from girginosvm.state.records import Database
+
+RULES: Final = {rule.name: rule for module in (nodes, findings, storage, vms, backups) for rule in module.RULES}
+
+
+def find_name(db: Database, text: str) -> str | None:
+    """Return the name of the rule that a user means, or None."""
+    name = text.strip().lower().replace("_", "-")
+    return name if name in RULES else None
+
+
+def settings_of(db: Database, rule: Rule) -> RuleSettings:
+    """Return the defaults of a rule, with what users have changed."""
+    row = db.one("SELECT enabled, delay_ms, severity FROM alert_rule WHERE name = ?", (rule.name,))
+    if row is None:
+        return rule.defaults
+    changed = {name: value for name, value in row.items() if value is not None}
+    return msgspec.convert(msgspec.structs.asdict(rule.defaults) | changed, RuleSettings, strict=False)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
+from girginosvm.core.node_control import RaftView
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.membership.service import members
 from girginosvm.features.node.service import unreachable_nodes
 from girginosvm.features.replica.disks import changes_volumes
@@ -15,7 +15,6 @@ from girginosvm.features.update.plan import Facts, NodeFacts
 from girginosvm.features.update.records import Update, node_updates, read_why
 from girginosvm.state.reader import Reader
 
-_MAX_LAG: Final = 1000  # a voter that lacks more entries does not keep a quorum going at once
 _FAILOVER_MS: Final = 5 * 60_000  # a VM that does not run by then has a problem that waiting does not solve
 
 _PARTNERS: Final = (
@@ -52,12 +51,10 @@ ORDER BY 1 LIMIT 1
 """
 
 
-def load_nodes(reader: Reader, view: ClusterView) -> tuple[NodeFacts, ...]:
+def load_nodes(reader: Reader, view: RaftView) -> tuple[NodeFacts, ...]:
     """Return the members by name. One that is still joining takes part once it is a member."""
     rows = {row.node: row for row in node_updates(reader)}
-    away = unreachable_nodes(reader)
-    reachable = view.assumed_reachable(away) - away | {view.node}
-    voters = view.voters | view.latest_voters | view.nominated or {view.node}
+    absent = unreachable_nodes(reader) | view.absent
     partners: dict[str, set[str]] = defaultdict(set)
     for pair in reader.all(_PARTNERS):
         partners[pair["one"]].add(pair["other"])
@@ -68,9 +65,9 @@ def load_nodes(reader: Reader, view: ClusterView) -> tuple[NodeFacts, ...]:
             name=member.name,
             state=rows[member.id].state if member.id in rows else "",
             turn_at_ms=rows[member.id].turn_at_ms if member.id in rows else 0,
-            is_voter=member.id in voters,
+            is_voter=member.id in view.voters,
             is_witness=member.witness,
-            is_reachable=member.id in reachable and not (member.id in voters and view.lag.get(member.id, 0) > _MAX_LAG),
+            is_reachable=member.id not in absent,
             partners=frozenset(partners[member.id]),
             busy_vm=busy.get(member.id, ""),
             backed_up_vm=backed_up.get(member.id, ""),
@@ -81,7 +78,7 @@ def load_nodes(reader: Reader, view: ClusterView) -> tuple[NodeFacts, ...]:
 
 
 def load_facts(
-    reader: Reader, update: Update | None, view: ClusterView, *, now_ms: int, watched_since_ms: int = 0
+    reader: Reader, update: Update | None, view: RaftView, *, now_ms: int, watched_since_ms: int = 0
 ) -> Facts:
     """Return the facts as the node of ``view`` sees them. ``now_ms`` is log time."""
     backup_state, backup_problem = _backup(reader, update)

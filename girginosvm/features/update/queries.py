@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.action import Query, action
-from girginosvm.core.feature_levels import NodeRelease
-from girginosvm.features.node.service import node_releases, unreachable_nodes
+from girginosvm.features.membership.service import members
+from girginosvm.features.node.service import unreachable_nodes
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.update.records import OPEN, NodeUpdate, find_update, mirror_url, node_updates, read_why
+from girginosvm.features.update.records import OPEN, NodeUpdate, find_update, installed_releases, mirror_url, node_updates, read_why
 from girginosvm.features.update.responses import NodeProgress, UpdateStatus
 from girginosvm.features.update.service import find_stoppage
 from girginosvm.features.update_turns import holds_level
@@ -27,8 +27,14 @@ class ShowUpdate(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> UpdateStatus:
         rows, away = {row.node: row for row in node_updates(reader)}, unreachable_nodes(reader)
-        members = sorted(node_releases(reader), key=lambda member: member.name)
-        nodes = [_progress(member, rows.get(member.id), is_reachable=member.id not in away) for member in members]
+        releases = installed_releases(reader)
+        nodes = [
+            _with_progress(
+                NodeProgress(id=node.id, name=node.name, release=releases.get(node.id, ""), reachable=node.id not in away),
+                rows.get(node.id),
+            )
+            for node in sorted(members(reader), key=lambda member: member.name)
+        ]
         status = UpdateStatus(state="none", level=reader.level, mirror=mirror_url(reader), nodes=nodes)
         if (update := find_update(reader)) is None:
             return status
@@ -53,8 +59,7 @@ class ShowUpdate(Query, frozen=True, kw_only=True):
         )
 
 
-def _progress(member: NodeRelease, row: NodeUpdate | None, *, is_reachable: bool) -> NodeProgress:
-    progress = NodeProgress(id=member.id, name=member.name, release=member.release, reachable=is_reachable)
+def _with_progress(progress: NodeProgress, row: NodeUpdate | None) -> NodeProgress:
     if row is None:
         return progress
     why = read_why(row.why)

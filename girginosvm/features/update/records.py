@@ -47,7 +47,7 @@ class Update(Record, frozen=True, kw_only=True):
 class NodeUpdate(Record, frozen=True, kw_only=True):
     """The part of one node. ``state`` goes from pending over ready and turn to done, or becomes failed.
 
-    ``request`` names the node's present check or turn, in its reports and on its host.
+    ``request`` names the node's present check or turn, in its reports.
     """
 
     node: str
@@ -56,6 +56,7 @@ class NodeUpdate(Record, frozen=True, kw_only=True):
     request: str
     is_rollback: bool  # of the request; a turn that has begun ends as it was meant
     from_release: str  # empty until the node has reported
+    release: str  # what it had installed at its last report
     has_bundle: bool
     step: str
     code: str
@@ -80,6 +81,17 @@ def node_updates(db: Database) -> list[NodeUpdate]:
 def find_node_update(db: Database, node: str) -> NodeUpdate | None:
     """Return the row of a member, or None if it has no part in the last update."""
     return db.load_one(NodeUpdate, f"{_NODES} WHERE u.node = ?", (node,))
+
+
+def installed_releases(db: Database) -> dict[str, str]:
+    """Return the release of each member that has reported one.
+
+    A node's report about the update counts until its Raft process reports again, as after an upgrade by hand.
+    """
+    return db.mapping(
+        "SELECT r.node, iif(u.release <> '' AND u.changed_at_ms >= r.at_ms, u.release, r.release) FROM node_release r "
+        "JOIN member ON member.id = r.node LEFT JOIN update_node u ON u.node = r.node ORDER BY r.node"
+    )
 
 
 def mirror_url(db: Database) -> str:

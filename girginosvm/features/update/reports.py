@@ -18,6 +18,7 @@ from girginosvm.features.update.records import NodeUpdate, Update, find_node_upd
 from girginosvm.state.tx import Tx
 
 Answer = dict[str, bool]
+NodeResult = Literal["working", "ready", "done", "failed"]
 Id = Annotated[str, field("An ID.", max_length=64)]
 Release = Annotated[str, field("A release, such as 0.3.0.", max_length=64)]
 Code = Annotated[str, field("Code of the error.", max_length=64)]
@@ -157,7 +158,7 @@ class ReportNodeUpdate(Command, frozen=True, kw_only=True):
     node: Id
     request: Id
     result: Annotated[
-        Literal["working", "ready", "done", "failed"],
+        NodeResult,
         field("ready: the check has passed. done: the node runs the release that it should."),
     ]
     step: Annotated[str, field("What the node is doing.", max_length=64)] = ""
@@ -175,8 +176,8 @@ class ReportNodeUpdate(Command, frozen=True, kw_only=True):
         if not (is_late or row.state == "pending" or (row.state == "turn" and self.result != "ready")):
             return {"recorded": False}
         tx.execute(
-            "UPDATE update_node SET step = ?, has_bundle = ?, from_release = ? WHERE node = ?",
-            (self.step, int(self.has_bundle), row.from_release or self.release, self.node),
+            "UPDATE update_node SET step = ?, has_bundle = ?, from_release = ?, release = ? WHERE node = ?",
+            (self.step, int(self.has_bundle), row.from_release or self.release, self.release, self.node),
         )
         if self.result != "working":
             self._record_result(tx, update, row)

@@ -20,8 +20,8 @@ CREATE TABLE update_run (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE update_node (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, request TEXT NOT NULL, is_rollback INTEGER NOT NULL,
-  from_release TEXT NOT NULL, has_bundle INTEGER NOT NULL, step TEXT NOT NULL, code TEXT NOT NULL, why TEXT NOT NULL,
-  turn_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
+  from_release TEXT NOT NULL, release TEXT NOT NULL, has_bundle INTEGER NOT NULL, step TEXT NOT NULL,
+  code TEXT NOT NULL, why TEXT NOT NULL, turn_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE update_mirror (id INTEGER PRIMARY KEY CHECK (id = 1), url TEXT NOT NULL) STRICT;
 """,

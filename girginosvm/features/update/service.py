@@ -44,8 +44,8 @@ def change_node(tx: Tx, node: str, state: str, **columns: str | int) -> None:
 def enroll(tx: Tx, node: str) -> None:
     """Let a node take part in the update, unless it does already."""
     tx.execute(
-        "INSERT OR IGNORE INTO update_node (node, state, request, is_rollback, from_release, has_bundle, step, code, "
-        "why, turn_at_ms, changed_at_ms) VALUES (?, 'pending', ?, 0, '', 0, '', '', '', 0, ?)",
+        "INSERT OR IGNORE INTO update_node (node, state, request, is_rollback, from_release, release, has_bundle, "
+        "step, code, why, turn_at_ms, changed_at_ms) VALUES (?, 'pending', ?, 0, '', '', 0, '', '', '', 0, ?)",
         (node, tx.new_id(), tx.log_time_ms),
     )
 

@@ -1,0 +1,77 @@
+"""Gets the bundle of an update onto a node: the first one has it from an upload or the mirror, the others copy it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
+from typing import Final
+
+from girginosvm.core.errors import HostError, Problem, SafetyCheckFailed
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.context import NodeContext
+from girginosvm.features.node.service import unreachable_nodes
+from girginosvm.features.update import bundles, mirror
+from girginosvm.features.update.records import NodeUpdate, Update, node_updates
+from girginosvm.state.reader import Reader
+
+MIRROR: Final = ""  # in a list of sources
+_COPIES_PER_NODE: Final = 2
+_MAX_NODES_TRIED: Final = 3
+_POLL_S: Final = 1.0
+_ATTEMPTS: Final = 3
+_RETRY_S: Final = 5.0
+_PATIENCE_S: Final = 600.0  # for the nodes ahead, whose agents may not be running
+
+
+def choose_sources(node: str, update: Update, rows: Sequence[NodeUpdate], *, is_patient: bool = True) -> list[str] | None:
+    """Return where a node tries to get the bundle, in order, or None while others come first. Pure.
+
+    ``rows`` are those of the reachable nodes. Each that has the bundle serves two at a time, so the number of copies
+    triples with each round, and no node's network is filled.
+    """
+    holders = [row.node for row in rows if row.has_bundle and row.node != node]
+    waiting = [row.node for row in rows if row.state == "pending" and not row.has_bundle]
+    waiting.sort(key=lambda other: other != update.origin)
+    place = waiting.index(node) if node in waiting else 0
+    if is_patient and place >= max(1, _COPIES_PER_NODE * len(holders)):
+        return None
+    first = place % len(holders) if holders else 0
+    return (holders[first:] + holders[:first])[:_MAX_NODES_TRIED] + [MIRROR] * bool(update.source)
+
+
+async def fetch_bundle(context: NodeContext, update: Update) -> None:
+    """Return when this node has the verified bundle. Raises why the last source has not given it."""
+    bundle = await bundles.find(context, update.sha256)
+    for attempts_left in reversed(range(_ATTEMPTS)):
+        problem: Problem = HostError("release-missing", phrase("no reachable node has the bundle"))
+        for source in [] if bundle else await _wait_for_sources(context, update):
+            try:
+                chunks = _read(context, update, source)
+                bundle = await bundles.receive(context, chunks, sha256=update.sha256, max_bytes=update.size_bytes)
+                break
+            except Problem as error:  # as a HostError, so that it is not taken for a cluster without a quorum
+                is_final = isinstance(error, SafetyCheckFailed | HostError)
+                problem = error if is_final else HostError(error.code, error.reported_message or error.detail)
+        if bundle is not None:
+            break
+        if not attempts_left or isinstance(problem, SafetyCheckFailed):
+            raise problem
+        await asyncio.sleep(_RETRY_S)
+
+
+def _read(context: NodeContext, update: Update, source: str) -> AsyncGenerator[bytes, None]:
+    return mirror.download(update.source) if source == MIRROR else bundles.from_node(context, source, update.sha256)
+
+
+async def _wait_for_sources(context: NodeContext, update: Update) -> list[str]:
+    def load(reader: Reader) -> list[NodeUpdate]:
+        away = unreachable_nodes(reader) - {context.node}
+        return [row for row in node_updates(reader) if row.node not in away]
+
+    waited_s = 0.0
+    while True:
+        sources = choose_sources(context.node, update, await context.read(load), is_patient=waited_s < _PATIENCE_S)
+        if sources is not None:
+            return sources
+        await asyncio.sleep(_POLL_S)
+        waited_s += _POLL_S

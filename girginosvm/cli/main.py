@@ -181,6 +181,10 @@ class CommandLine:
         if command["name"] == "cluster restored" and not invocation.values.get("confirm"):
             self._console.print_result(client.get(invocation.path, {"limit": _MAX_RESTORED_VMS}).value, invocation)
             return 0
+        if command["name"] in ("update apply", "update rollback", "update resume"):
+            from girginosvm.cli import update  # rarely needed
+
+            return update.run(invocation, client, self._console)
         if command["kind"] == "stream":
             run = remote.print_stream if command["method"] == "GET" else remote.upload
             return run(invocation, client, self._console)

@@ -15,7 +15,6 @@ from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError, usage_error
 
-COMMANDS: Final = ("update apply", "update rollback", "update resume")
 _POLL_S: Final = 0.5
 _MAX_OUTAGE_S: Final = 600.0  # an agent that fails with the new release answers again after its host has returned
 _STEPS: Final = {

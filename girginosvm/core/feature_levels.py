@@ -102,6 +102,11 @@ def decide_level(
     return LevelDecision(level, _join_messages(parts))
 
 
+def held_by_update(current: int) -> LevelDecision:
+    """Return the decision while an update can be rolled back. The old release could not read a higher level."""
+    return LevelDecision(current, message("level.held", level=current))
+
+
 def _blocking_node(node: NodeRelease, now_ms: int, reached: Set[str]) -> Message:
     code = "level.supports" if node.level else "level.unsaid"
     if now_ms - node.seen_ms < INACTIVE_AFTER_MS or node.id in reached:

@@ -37,6 +37,8 @@ def handlers(hub: EventHub, consoles: ConsoleServer) -> dict[str, StreamingHandl
     return {
         "FollowEvents": hub.serve_stream,
         "UploadImage": partial(receive_upload, limit=upload_limit),
+        "UploadBundle": partial(receive_upload, limit=upload_limit),
+        "SendBundle": send_attachment,
         "SerialOutput": partial(stream_output, limit=console_limit, hub=hub),
         "OpenConsole": consoles.serve_user,
         "ExportMetrics": send_metrics,

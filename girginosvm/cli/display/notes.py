@@ -19,6 +19,8 @@ def result_notes(command: str, result: Any) -> list[str]:
             "No vote would be spare afterwards: one more failure would end the quorum, so no VM would be protected "
             "until enough voting nodes are online again."
         ]
+    if command.startswith("update "):
+        return _update_notes(command, result)
     if command == "cluster restored":
         return _restore_notes(result)
     if command.startswith("backup destination ") and "nodes" in result:
@@ -32,6 +34,25 @@ def result_notes(command: str, result: Any) -> list[str]:
         return ["New backups use the new key. Keep the older one too. Now save the new one: girginosvm backup key show"]
     if command == "backup key show" and not result.get("confirmed"):
         return ["Keep this key outside the cluster. Then type it from your copy: girginosvm backup key confirm"]
+    return []
+
+
+def _update_notes(command: str, result: dict[str, Any]) -> list[str]:
+    if command == "update check" and not result.get("mirror"):
+        return [
+            "No mirror of releases is set, so nobody was asked. To set one: girginosvm update mirror set URL",
+            "To update from a file: girginosvm update apply --file BUNDLE",
+        ]
+    if command == "update check":
+        release = result.get("available")
+        return [f"To install {release}: girginosvm update apply" if release else "The mirror has no newer release."]
+    if result.get("state") == "installed" and result.get("can_roll_back"):
+        return [
+            "New features wait for `girginosvm update confirm`, or for 24 hours. Until then, `girginosvm update "
+            f"rollback` returns to {result['from_release']} and loses nothing."
+        ]
+    if command == "update status" and result.get("code"):
+        return ["Correct the cause and run `girginosvm update resume`, or run `update rollback` or `update abandon`."]
     return []
 
 

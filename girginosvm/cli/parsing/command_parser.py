@@ -142,6 +142,9 @@ def build_parser(
     if writes_file(command):
         output_help = "download PATH to this new file, a directory as a tar file; - is standard output"
         option_group.add_argument("--output", dest="_output", metavar="FILE", help=output_help)
+    if command["name"] == "update apply":
+        file_help = "instead of the mirror: the bundle of a release, as a file or URL; - is standard input"
+        option_group.add_argument("--file", dest="_file", action=StoreOnce, metavar="BUNDLE", help=file_help)
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)

@@ -119,6 +119,7 @@ MESSAGES: Final = {
     "level.passed-over": "ignored, since they have been unreachable for long: {names}",
     "level.waits": "feature level {level} waits for {names}",
     "level.newest": "no node supports more than feature level {level}",
+    "level.held": "an update holds feature level {level} until it is confirmed: girginosvm update status",
     "level.behind": "too old to apply changes until they are upgraded: {names}",
     "level.and": "{first}; {rest}",
     "level.name": "{name}",

@@ -30,7 +30,7 @@ from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import import_node
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
 from girginosvm.daemon.secrets import Keyring, load_keyring
-from girginosvm.features import center_backup, storage_health
+from girginosvm.features import center_backup, storage_health, update
 from girginosvm.features.auth.service import has_users
 from girginosvm.features.cluster.service import key_fingerprint
 from girginosvm.features.context import NodeContext
@@ -173,6 +173,7 @@ class Agent:
         if self._config.witness:  # it has the whole database, and may be the only voter that survives
             self._controllers.start(group, center_backup.MANIFEST.reconcilers(context))
             self._controllers.start(group, storage_health.MANIFEST.reconcilers(context))
+            self._controllers.start(group, update.MANIFEST.reconcilers(context))
         else:
             await identify_pools(context)
         if starts_vms_early:

@@ -27,7 +27,7 @@ from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.operation_progress import OperationProgress
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator
 from girginosvm.daemon.api.serial import open_serial_output
-from girginosvm.daemon.api.uploads import ImageUploads
+from girginosvm.daemon.api.uploads import ImageUploads, prepare_file
 from girginosvm.daemon.cluster import service as membership
 from girginosvm.daemon.cluster.join_token import hash_token
 from girginosvm.daemon.cluster.recover import RecoveryService
@@ -47,6 +47,9 @@ from girginosvm.features.membership.service import check_token_still_valid, memb
 from girginosvm.features.node.queries import ShowHealth
 from girginosvm.features.operation.queries import ShowOperation
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.update import bundles
+from girginosvm.features.update.handlers import keep_upload
+from girginosvm.features.update.requests import UploadBundle
 from girginosvm.features.user_commands import handling_request
 from girginosvm.http.backend import Caller, RedeemedTicket, Result, Upload
 from girginosvm.hypervisor.storage.mirror_catalogue import list_images
@@ -212,12 +215,16 @@ class ApiBackend:
 
     def reserve_upload_space(self, request: AgentRequest, size: int | None) -> tuple[Path, Callable[[int], None]]:
         """See ``Backend.reserve_upload_space``."""
+        if isinstance(request, UploadBundle):
+            return prepare_file(bundles.directory(self._context.settings), size, max_bytes=bundles.MAX_BYTES)
         return self._uploads.prepare(size)
 
     async def store_upload(
         self, request: AgentRequest, actor: Actor, upload: Upload, *, idempotency_key: str, reason: str
     ) -> Result:
         """See ``Backend.store_upload``."""
+        if isinstance(request, UploadBundle):
+            return Result(value=await keep_upload(self._context, upload.path), status=201)
         return await self._uploads.store(request, actor, upload, idempotency_key=idempotency_key, reason=reason)
 
     async def open_output(self, request: AgentRequest, actor: Actor, *, forwarded: bool) -> AsyncIterator[bytes]:

@@ -13,6 +13,7 @@ from girginosvm.features.membership import leader_preference, responses
 from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import is_state_current
+from girginosvm.features.update_turns import holds_level
 from girginosvm.state.reader import Reader
 
 QUORUM_LOST_HINT: Final = (
@@ -29,11 +30,13 @@ class ReleaseOverview(msgspec.Struct, frozen=True):
     nodes: tuple[feature_levels.NodeRelease, ...]
     at_ms: int
     unreachable: frozenset[str] = frozenset()
+    is_held: bool = False  # by an update
 
     @classmethod
     def of(cls, reader: Reader) -> ReleaseOverview:
         """Read it from this node's database."""
-        return cls(reader.level, nodes.node_releases(reader), reader.log_time_ms, nodes.stale_nodes(reader))
+        releases, unreachable = nodes.node_releases(reader), nodes.stale_nodes(reader)
+        return cls(reader.level, releases, reader.log_time_ms, unreachable, holds_level(reader))
 
 
 def build_membership(snapshot: ClusterSnapshot, releases: ReleaseOverview, *, removed: bool) -> responses.Membership:
@@ -42,6 +45,8 @@ def build_membership(snapshot: ClusterSnapshot, releases: ReleaseOverview, *, re
     level = feature_levels.decide_level(
         releases.level, releases.nodes, view.quorum_voters, releases.at_ms, reached=view.reachable
     )
+    if releases.is_held:
+        level = feature_levels.held_by_update(releases.level)
     return responses.Membership(
         cluster=snapshot.addresses.cluster,
         node=snapshot.addresses.name,

@@ -24,6 +24,7 @@ from girginosvm.daemon.agent.reporter import SEQUENCE_BITS
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.commands import ReportRelease
+from girginosvm.features.update_turns import holds_level
 from girginosvm.raft.cluster_node import ClusterNode
 from girginosvm.raft.single_node import SingleNode
 from girginosvm.state.reader import Reader, ReaderPool
@@ -159,12 +160,17 @@ class UpgradeManager:
         self._next_report_check_ms = self._clock.monotonic_ms() + _REPORT_CHECK_INTERVAL_MS
 
     async def _raise_level(self) -> None:
-        """Raise the feature level to what all voters support. Its schema changes are tried out before."""
+        """Raise the feature level to what all voters support, unless an update holds it.
+
+        Its schema changes are tried out before.
+        """
         status = self._raft.status()
         voters = frozenset(status.voters or (self._member,))
         reachable = frozenset((*status.connected, self._member))
 
         def decide(reader: Reader) -> feature_levels.LevelDecision:
+            if holds_level(reader):
+                return feature_levels.held_by_update(reader.level)
             return feature_levels.decide_level(
                 reader.level, nodes.node_releases(reader), voters, reader.log_time_ms, reached=reachable
             )

@@ -20,6 +20,7 @@ from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.membership.records import MemberRow
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.commands import ReportReachability
+from girginosvm.features.update_turns import nodes_in_turn
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.raft.ipc.client import RaftClient
@@ -157,10 +158,10 @@ class MembershipReconciler:
         removed: frozenset[str],
         domains: dict[str, str],
     ) -> float | None:
+        restarting = frozenset(await self._query_database(nodes_in_turn))
         status = await self._client.status()  # the proposals before may have taken long
-        step = plan.plan_step(
-            create_cluster_view(status, rows), removed, domains, no_transfer_to=self._recently_offered(status)
-        )
+        unsuitable = self._recently_offered(status) | restarting
+        step = plan.plan_step(create_cluster_view(status, rows), removed, domains, no_transfer_to=unsuitable)
         if step is None:
             return None
         try:

@@ -19,6 +19,7 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.storage.commands import AddPool
+from girginosvm.features.update_turns import holds_level
 from girginosvm.state.schema_changes import SchemaStep
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -111,6 +112,8 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True):
             raise PreconditionFailed(
                 "level-passed", phrase("the cluster already has feature level {level}", level=tx.level)
             )
+        if holds_level(tx):
+            raise Conflict("level-held", feature_levels.held_by_update(tx.level).message)
         decision = feature_levels.decide_level(
             tx.level, nodes.node_releases(tx), frozenset(self.voters), tx.log_time_ms, reached=frozenset(self.reached)
         )

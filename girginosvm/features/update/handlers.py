@@ -63,8 +63,7 @@ def _refusal(release: str, installed: Collection[str]) -> Conflict | SafetyCheck
             hint=phrase("to undo an update that is not confirmed yet: girginosvm update rollback"),
         )
     if not any(is_newer(release, version) for version in installed):
-        detail = phrase("all nodes have release {release} already", release=release)
-        return Conflict("release-installed", detail, hint=service.STATUS_HINT)
+        return service.installed_error(release)
     return None
 
 
@@ -105,7 +104,12 @@ async def _describe_release(context: NodeContext, request: requests.ApplyUpdate,
 
 async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: Actor) -> responses.UpdatePlan:
     """See ``ApplyUpdate``."""
-    await context.read(service.require_no_update)
+    try:
+        await context.read(service.require_no_update)
+    except Conflict:
+        if request.dry_run:
+            raise
+        return await _repeat_answer(context)
     installed = await _installed(context)
     start = await _describe_release(context, request, min(installed.values(), key=version_key))
     if refusal := _refusal(start.to_release, installed.values()):
@@ -141,6 +145,16 @@ async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: A
             )
             for node in plan.in_order(outdated, view.leader)
         ],
+    )
+
+
+async def _repeat_answer(context: NodeContext) -> responses.UpdatePlan:
+    """Answer a request whose idempotency key has begun the present update. The log refuses every other one."""
+    update = await context.read(service.require_last_update)
+    bundle: dict[str, Any] = {"to_release": update.to_release, "sha256": update.sha256, "size_bytes": update.size_bytes}
+    started = await propose_as_user(StartUpdate(from_release=update.to_release, **bundle))
+    return responses.UpdatePlan(
+        id=started["update"], from_release=update.from_release, notes=[], notes_said=[], turns=[], **bundle
     )
 
 

@@ -46,6 +46,8 @@ class StartUpdate(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         service.require_no_update(tx)
+        if self.from_release == self.to_release:
+            raise service.installed_error(self.to_release)
         tx.execute("DELETE FROM update_node WHERE true")
         tx.execute("DELETE FROM update_run WHERE true")
         tx.insert(

@@ -99,12 +99,24 @@ def require_no_update(db: Database) -> None:
     raise Conflict("update-running", detail, hint=hints.get(update.state, STATUS_HINT))
 
 
+def require_last_update(db: Database) -> Update:
+    """Return the last update. Raises Conflict ``update-none``."""
+    if (update := find_update(db)) is None:
+        raise Conflict("update-none", phrase("this cluster has had no update"), hint=STATUS_HINT)
+    return update
+
+
 def require_open_update(db: Database) -> Update:
     """Return the update that has not ended. Raises Conflict ``update-none``."""
-    update = find_update(db)
-    if update is None or update.state not in OPEN:
-        raise Conflict("update-none", phrase("no update is in progress or waits for its confirmation"), hint=STATUS_HINT)
+    update = require_last_update(db)
+    if update.state not in OPEN:
+        raise Conflict("update-none", phrase("the update to {release} has ended", release=update.to_release), hint=STATUS_HINT)
     return update
+
+
+def installed_error(release: str) -> Conflict:
+    """Return the error for an update that would change no node."""
+    return Conflict("release-installed", phrase("all nodes have release {release} already", release=release), hint=STATUS_HINT)
 
 
 class Stoppage(msgspec.Struct, frozen=True):

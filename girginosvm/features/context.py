@@ -16,10 +16,12 @@ from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.host.probes import Probes
 from girginosvm.core.host.warm_standbys import WarmStandbyState
 from girginosvm.core.logger import Logger
+from girginosvm.core.node_control import NodeControl, SoleNode
 from girginosvm.core.peers import NoPeers, Peers
 from girginosvm.core.settings import Settings
 from girginosvm.features.own_takeovers import OwnTakeovers
 from girginosvm.hypervisor.drivers import Host
+from girginosvm.hypervisor.release_drivers import Releases, open_releases
 from girginosvm.state.reader import Reader
 
 T = TypeVar("T")
@@ -78,6 +80,7 @@ class NodeContext:
         silence_at_leader_ms: Callable[[str], Awaitable[int]] = _no_silence,
         open_probes: Callable[[], Probes] | None = None,
         workers: Workers | None = None,
+        releases: Releases | None = None,
     ) -> None:
         self.node = node
         self.node_name = node_name
@@ -104,6 +107,10 @@ class NodeContext:
         self.hurry = hurry or trigger
         # Returns the handlers of all features for the subclasses of a type, such as the tasks of VMs.
         self.handlers = handlers
+        # The release of girginosvm on this host, and the service that replaces it. A witness has this, too.
+        self.releases = releases or open_releases(settings)
+        # Raft and `doctor` of this node. The agent sets this once it has a doctor, which needs this context.
+        self.control: NodeControl = SoleNode(node)
         # The other nodes.
         self.peers: Peers = peers or NoPeers()
         # Returns why the VMs of this node may no longer belong to it, or an empty text. Called before a VM starts, with

@@ -64,6 +64,7 @@ FEATURES: Final = (
     "inventory",
     "storage_health",
     "alert",
+    "update",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

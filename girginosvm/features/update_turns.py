@@ -10,7 +10,8 @@ def holds_level(db: Database) -> bool:
     """Return whether the feature level has to stay, because a node may still return to its old release."""
     return bool(
         db.value(
-            "SELECT EXISTS (SELECT 1 FROM update_run WHERE state IN ('checking', 'installing', 'stopped', 'installed')) "
+            "SELECT EXISTS (SELECT 1 FROM update_run "
+            "WHERE state IN ('checking', 'installing', 'stopped', 'installed')) "
             "OR EXISTS (SELECT 1 FROM update_node JOIN member ON member.id = node WHERE update_node.state = 'turn')"
         )
     )

@@ -18,6 +18,7 @@ from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.agent.leader_contact import LeaderContact, follows_or_leads, is_fully_connected, is_leader
+from girginosvm.daemon.agent.node_control import AgentControl
 from girginosvm.daemon.agent.reporter import Propose, Reporter
 from girginosvm.daemon.agent.vm_ownership import VmOwnership
 from girginosvm.daemon.api import preflight
@@ -136,6 +137,7 @@ def build_components(
         _build_installation(base, membership, propose),
         RestoreService(context, membership, gate, base.random_source, restart),
     )
+    context.control = AgentControl(base.raft_client, services.doctor, query_database=base.readers.read)
     backend = ApiBackend(
         executor,
         context,

@@ -49,7 +49,7 @@ def _differs() -> SafetyCheckFailed:
 
 
 async def keep(context: NodeContext, file: Path, *, sha256: str = "") -> VerifiedBundle:
-    """Verify a file in the directory with this node's key, and give it its name. It has to have ``sha256``, if given."""
+    """Verify a file in the directory with this node's key and against ``sha256``, if given. Then give it its name."""
     bundle = await context.releases.verify(file)
     if sha256 not in ("", bundle.sha256):
         raise _differs()

@@ -96,8 +96,10 @@ class CatchUpReconciler:
             await context.releases.request(
                 ReleaseRequest(id=request_id, action="install", version=status.to_release, bundle=path)
             )
-        while (result := await context.releases.result(request_id)) and result.state == "running":
+        while (result := await context.releases.result(request_id)) and result.state == "running":  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
         if result is not None and result.state != "done":
-            detail = phrase("release {release} was not installed: {reason}", release=status.to_release, reason=result.reason)
+            detail = phrase(
+                "release {release} was not installed: {reason}", release=status.to_release, reason=result.reason
+            )
             raise HostError("update-install-failed", detail)

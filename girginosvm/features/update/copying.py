@@ -23,7 +23,9 @@ _RETRY_S: Final = 5.0
 _PATIENCE_S: Final = 600.0  # for the nodes ahead, whose agents may not be running
 
 
-def choose_sources(node: str, update: Update, rows: Sequence[NodeUpdate], *, is_patient: bool = True) -> list[str] | None:
+def choose_sources(
+    node: str, update: Update, rows: Sequence[NodeUpdate], *, is_patient: bool = True
+) -> list[str] | None:
     """Return where a node tries to get the bundle, in order, or None while others come first. Pure.
 
     ``rows`` are those of the reachable nodes. Each that has the bundle serves two at a time, so the number of copies

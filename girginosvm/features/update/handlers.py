@@ -24,7 +24,9 @@ from girginosvm.features.update.records import find_update, installed_releases, 
 from girginosvm.features.update.reports import StartUpdate
 from girginosvm.features.user_commands import propose_as_user
 
-_NO_MIRROR_HINT: Final = phrase("girginosvm update mirror set URL; or use a file: girginosvm update apply --file BUNDLE")
+_NO_MIRROR_HINT: Final = phrase(
+    "girginosvm update mirror set URL; or use a file: girginosvm update apply --file BUNDLE"
+)
 
 
 async def _installed(context: NodeContext) -> dict[str, str]:
@@ -59,7 +61,9 @@ def _refusal(release: str, installed: Collection[str]) -> Conflict | SafetyCheck
     if is_newer(newest, release):
         return SafetyCheckFailed(
             "release-older",
-            phrase("release {release} is older than the installed release {installed}", release=release, installed=newest),
+            phrase(
+                "release {release} is older than the installed release {installed}", release=release, installed=newest
+            ),
             hint=phrase("to undo an update that is not confirmed yet: girginosvm update rollback"),
         )
     if not any(is_newer(release, version) for version in installed):
@@ -172,8 +176,13 @@ def _notes(outdated: list[plan.NodeFacts], facts: plan.Facts) -> list[Message]:
     if sum(node.is_voter for node in facts.nodes) < 3:
         notes.append(phrase("with fewer than three voting nodes, changes pause while one restarts; VMs keep running"))
     if absent := [node for node in outdated if not node.is_reachable]:
-        notes.append(phrase("these nodes are unreachable, and are updated when they return: {names}", names=plan.names(absent)))
-    obstacles = (plan.protection_obstacle(facts), *(plan.obstacle(node, facts) for node in outdated if node.is_reachable))
+        notes.append(
+            phrase("these nodes are unreachable, and are updated when they return: {names}", names=plan.names(absent))
+        )
+    obstacles = (
+        plan.protection_obstacle(facts),
+        *(plan.obstacle(node, facts) for node in outdated if node.is_reachable),
+    )
     return notes + [phrase("it may have to wait: {reason}", reason=why) for why in obstacles if why][:3]
 
 

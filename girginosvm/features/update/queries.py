@@ -8,7 +8,15 @@ from girginosvm.core.action import Query, action
 from girginosvm.features.membership.service import members
 from girginosvm.features.node.service import unreachable_nodes
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.update.records import OPEN, NodeUpdate, find_update, installed_releases, mirror_url, node_updates, read_why
+from girginosvm.features.update.records import (
+    OPEN,
+    NodeUpdate,
+    find_update,
+    installed_releases,
+    mirror_url,
+    node_updates,
+    read_why,
+)
 from girginosvm.features.update.responses import NodeProgress, UpdateStatus
 from girginosvm.features.update.service import find_stoppage
 from girginosvm.features.update_turns import holds_level
@@ -30,7 +38,9 @@ class ShowUpdate(Query, frozen=True, kw_only=True):
         releases = installed_releases(reader)
         nodes = [
             _with_progress(
-                NodeProgress(id=node.id, name=node.name, release=releases.get(node.id, ""), reachable=node.id not in away),
+                NodeProgress(
+                    id=node.id, name=node.name, release=releases.get(node.id, ""), reachable=node.id not in away
+                ),
                 rows.get(node.id),
             )
             for node in sorted(members(reader), key=lambda member: member.name)

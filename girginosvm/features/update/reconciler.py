@@ -97,7 +97,7 @@ class _Part:
 
     async def _check(self) -> Literal["ready", "done"]:
         context, update = self._context, self._update
-        while (last := await context.releases.result(self._turn_id)) and last.state == "running":
+        while (last := await context.releases.result(self._turn_id)) and last.state == "running":  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)  # a turn that the leader has given up
         if await self._installed() == self._goal:
             return "done"
@@ -108,7 +108,9 @@ class _Part:
         await self._request(self._row.request, "check-rollback" if self._row.is_rollback else "check")
         ended = await self._follow(self._row.request)
         if ended.state != "done":
-            detail = phrase("release {release} has not passed its check: {reason}", release=self._goal, reason=ended.reason)
+            detail = phrase(
+                "release {release} has not passed its check: {reason}", release=self._goal, reason=ended.reason
+            )
             raise HostError("update-check-failed", detail)
         if not (update.is_forced or self._row.is_rollback) and await context.control.critical_findings():
             await asyncio.sleep(_SECOND_OPINION_S)
@@ -125,7 +127,9 @@ class _Part:
         ended = await self._follow(self._turn_id)
         values = {"release": self._goal, "reason": ended.reason}
         if ended.state == "returned":
-            detail = phrase("release {release} did not work, so the node has returned to its old one: {reason}", **values)
+            detail = phrase(
+                "release {release} did not work, so the node has returned to its old one: {reason}", **values
+            )
             raise HostError("update-returned", detail)
         if ended.state != "done":
             raise HostError("update-install-failed", phrase("release {release} was not installed: {reason}", **values))
@@ -137,7 +141,7 @@ class _Part:
             if not await self._hand_over():
                 break
             await asyncio.sleep(_POLL_S)
-        while await self._obstacle():
+        while await self._obstacle():  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
         # The answer comes when this node has applied the entry. So the row is current, even after a long absence.
         await self._deliver("working", step="prepare")
@@ -194,18 +198,14 @@ class _Part:
         if step != self._step:
             await self._report("working", step=step)
 
-    async def _deliver(
-        self, result: NodeResult, *, step: str = "", problem: Problem | None = None
-    ) -> None:
+    async def _deliver(self, result: NodeResult, *, step: str = "", problem: Problem | None = None) -> None:
         """Send a report as soon as the cluster takes it."""
         while True:
             with contextlib.suppress(*_NO_CLUSTER):
                 return await self._report(result, step=step, problem=problem)
             await asyncio.sleep(_POLL_S)
 
-    async def _report(
-        self, result: NodeResult, *, step: str = "", problem: Problem | None = None
-    ) -> None:
+    async def _report(self, result: NodeResult, *, step: str = "", problem: Problem | None = None) -> None:
         context = self._context
         report = ReportNodeUpdate(
             node=context.node,

@@ -35,7 +35,7 @@ def change_update(tx: Tx, **columns: str | int) -> None:
 
 def change_node(tx: Tx, node: str, state: str, **columns: str | int) -> None:
     """Give a node's row another state. Its step and its error are cleared unless they are among ``columns``."""
-    columns = {"state": state, "step": "", "code": "", "why": "", "changed_at_ms": tx.log_time_ms} | columns
+    columns = {"state": state, "step": "", "code": "", "why": "", "changed_at_ms": tx.log_time_ms, **columns}
     assignments = ", ".join(f"{name} = ?" for name in columns)
     tx.execute(f"UPDATE update_node SET {assignments} WHERE node = ?", (*columns.values(), node))
     change_update(tx)
@@ -110,13 +110,17 @@ def require_open_update(db: Database) -> Update:
     """Return the update that has not ended. Raises Conflict ``update-none``."""
     update = require_last_update(db)
     if update.state not in OPEN:
-        raise Conflict("update-none", phrase("the update to {release} has ended", release=update.to_release), hint=STATUS_HINT)
+        raise Conflict(
+            "update-none", phrase("the update to {release} has ended", release=update.to_release), hint=STATUS_HINT
+        )
     return update
 
 
 def installed_error(release: str) -> Conflict:
     """Return the error for an update that would change no node."""
-    return Conflict("release-installed", phrase("all nodes have release {release} already", release=release), hint=STATUS_HINT)
+    return Conflict(
+        "release-installed", phrase("all nodes have release {release} already", release=release), hint=STATUS_HINT
+    )
 
 
 class Stoppage(msgspec.Struct, frozen=True):

@@ -22,7 +22,7 @@ _STEPS: Final = {
     "check": "checking the release",
     "prepare": "preparing its restart",
     "waiting": "preparing its restart",
-    "verify": "verifying the bundle",
+    "verify": "checking the release",
     "install": "installing",
     "restart": "restarting its services",
     "watch": "watching its health",

@@ -106,7 +106,6 @@ def ended(process: subprocess.Popen[str], code: int = 0) -> str:
     finally:
         process.kill()
     assert process.returncode == code, output
-    print(output)
     return output
 
 
@@ -142,7 +141,8 @@ def test_three_nodes_are_updated_from_a_mirror_during_writes_and_with_a_protecte
     assert (sorted(order), order[-1]) == (list(nodes), leader)
     assert all(f"{name}: done, release {RELEASE}" in output for name in nodes)
     assert mirror.asked.count(f"/{bundle.name}") == 1
-    assert first.call("GET", "/v1/tokens?fresh=1") and token_names(first) >= set(writer.acknowledged)
+    first.call("GET", "/v1/tokens?fresh=1")
+    assert token_names(first) >= set(writer.acknowledged)
     assert (power_of(first, vm), first.call("GET", "/v1/ha/history")["items"]) == ("running", [])
 
     status = first.call("GET", "/v1/update")
@@ -227,7 +227,8 @@ def test_witness_is_updated_and_an_observer_that_returns_after_the_level_was_rai
     late.stop()
     first.wait_for("/v1/update", lambda reply: not all(node["reachable"] for node in reply["nodes"]))
     assert "updated when they return: n4" in run(first, "apply", "--file", publisher.bundle(RELEASE), "--no-wait")
-    assert [serve_turn(nodes, NEXT_RELEASE) for _ in nodes][0] == "w"
+    order = [serve_turn(nodes, NEXT_RELEASE) for _ in nodes]
+    assert order[0] == "w"
     first.wait_for("/v1/update", lambda reply: reply["state"] == "installed")
     run(first, "confirm")
     first.wait_for("/v1/update", lambda reply: reply["level"] == LEVEL)

@@ -82,11 +82,28 @@ class Console:
         if invocation.is_table and invocation.command["name"] == "fw show":  # the table of all rules includes it
             value = {name: item for name, item in value.items() if name != "policy"}
         form = invocation.options._format or "table"
-        write(value, form, self.stdout, columns=columns, terminal=self.stdout_is_tty, may_drop=not are_selected)
+        is_update = invocation.is_table and invocation.command["name"].startswith("update ") and "level" in value
+        write(
+            _shorten_update(value) if is_update else value,
+            form,
+            self.stdout,
+            columns=columns,
+            terminal=self.stdout_is_tty,
+            may_drop=not are_selected,
+        )
         for note in result_notes(invocation.command["name"], value) if invocation.is_table else ():
             self.stdout.flush()
             for line in ("", *wrap_on_terminal(note, 0, self.stderr_is_tty)):
                 self.print_message(line)
+
+
+def _shorten_update(status: dict[str, Any]) -> dict[str, Any]:
+    """Leave out of the status of an update what only programs need."""
+    nodes = [
+        {name: node[name] for name in ("name", "release", "reachable", "state", "step")} for node in status["nodes"]
+    ]
+    hidden = ("id", "sha256", "can_roll_back")
+    return {name: item for name, item in status.items() if name not in hidden and item is not False} | {"nodes": nodes}
 
 
 def escape_control_characters(text: str) -> str:

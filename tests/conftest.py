@@ -28,7 +28,11 @@ INDEPENDENT_TESTS = (
 )
 
 # Tests of these files run in the target system (build/target), unless they need no host at all.
-TARGET_TESTS = ("tests/drivers/", "tests/e2e/", *(f"tests/integration/test_{name}.py" for name in ("installer", "rpm")))
+TARGET_TESTS = (
+    "tests/drivers/",
+    "tests/e2e/",
+    *(f"tests/integration/test_{name}.py" for name in ("diagnosis_scripts", "installer", "rpm")),
+)
 # These run on the machine itself as well, as the demo does.
 MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/drivers/test_busy_domain.py", "tests/e2e/test_vm.py")
 

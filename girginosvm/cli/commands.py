@@ -82,6 +82,57 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
     },
     {
+        "name": "doctor logs",
+        "kind": "local",
+        "summary": "Find known causes of faults in the logs of this host",
+        "doc": "It reads the journal, the logs of QEMU and auditd, and the events of the cluster, also while the "
+        "services are stopped. Exit code: 0 no cause was found, 1 errors or a log that cannot be read, 2 critical "
+        "causes.",
+        "positionals": [],
+        "examples": ['girginosvm doctor logs --since "1h ago"', "girginosvm doctor logs --since yesterday -f json"],
+        "fields": [
+            {
+                "name": "since",
+                "flag": "since",
+                "help": "Where to begin, such as 90m, 2 days ago, yesterday or 2026-05-18 14:30.",
+                "type": "str",
+                "default": "1h ago",
+            }
+        ],
+    },
+    {
+        "name": "run-script",
+        "kind": "local",
+        "summary": "Run a repair script of this release on this node",
+        "doc": "Only root on the node can run a script, and each run is an event. The exit code is that of the script.",
+        "positionals": ["name"],
+        "examples": [
+            "girginosvm run-script --list",
+            "girginosvm run-script ovmf-refresh --dry-run",
+            "girginosvm run-script ovmf-refresh --vm win01",
+        ],
+        "fields": [
+            {"name": "name", "flag": "name", "help": "The script.", "type": "str", "default": ""},
+            {"name": "list", "flag": "list", "help": "List the scripts.", "type": "bool", "default": False},
+            {"name": "show", "flag": "show", "help": "Print the script.", "type": "bool", "default": False},
+            {
+                "name": "dry_run",
+                "flag": "dry-run",
+                "help": "Show the effect, change nothing.",
+                "type": "bool",
+                "default": False,
+            },
+            {
+                "name": "vms",
+                "flag": "vm",
+                "help": "For ovmf-refresh: only this VM, also if it has a TPM.",
+                "type": "list",
+                "item": "str",
+                "ref": "vm",
+            },
+        ],
+    },
+    {
         "name": "image catalogue",
         "kind": "local",
         "summary": "Write and sign the catalogue of your own image mirror",

@@ -139,6 +139,17 @@ class CommandLine:
                 bundle = support_bundle.SupportBundle(root, self._environment, self._create_client(invocation.options))
                 path = invocation.values.get("file") or support_bundle.default_name()
                 self._console.print_result(bundle.write(path), invocation)
+            case "doctor logs":
+                from girginosvm.cli.diagnostics.logs import command as logs  # imports the database code
+
+                if self._is_remote(invocation):
+                    raise usage_error("doctor logs reads the logs of this host", "run it on the node, without --url")
+                return logs.run(root, invocation, self._console)
+            case "run-script":
+                from girginosvm.cli import scripts  # rarely needed
+
+                client = self._create_client(invocation.options)
+                return scripts.run(root, invocation, client, self._console, is_remote=self._is_remote(invocation))
             case _:
                 self._show_settings(root, invocation)
         return 0

@@ -65,6 +65,7 @@ FEATURES: Final = (
     "storage_health",
     "alert",
     "update",
+    "script",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

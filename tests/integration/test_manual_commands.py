@@ -76,6 +76,7 @@ girginosvm-center backup list
 girginosvm-center restore        /var/backups/center-2026-05-18.tar.zst
 girginosvm doctor                                # full health bundle
 girginosvm quorum                                # witness reachability
+girginosvm run-script ovmf-refresh               # encrypted scriptvault entry
 """
 # Commands that fail on a single node with a fake host and without a mirror: exit code and text of the error.
 EXPECTED_FAILURES = {
@@ -88,7 +89,6 @@ EXPECTED_FAILURES = {
 }
 PLANNED = r"""
 girginosvm update check
-girginosvm run-script ovmf-refresh               # encrypted scriptvault entry
 girginosvm dcim rack   add --site dc1 --row r1 --name R03 --units 47
 """
 VARIABLES = {

@@ -74,6 +74,7 @@ from tests.support.recorded_processors import record_processors
 from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_restore import record_cluster_restore
+from tests.support.recorded_scripts import record_scripts
 from tests.support.recorded_storage_health import record_storage_health
 from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
@@ -98,6 +99,7 @@ def record_log(engine: Engine) -> None:
         record_unmanaged_vms,
         record_vm_changes,
         record_guest_probes,
+        record_scripts,
         record_storage_health,
         record_backup_policies,
         record_vm_backups,

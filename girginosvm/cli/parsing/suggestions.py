@@ -19,7 +19,6 @@ _PLANNED_COMMANDS: Final = (
     "module disable",
     "module license",
     "module audit",
-    "run-script",
     "dcim site list",
     "dcim rack add",
     "customer list",

@@ -12,10 +12,12 @@ from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.disk_change import handlers as changes
+from girginosvm.features.guest import uefi_handler
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
 from girginosvm.features.guest.network_reset import ResetNetworkTask
 from girginosvm.features.guest.rebuild import RebuildReplicatedTask, RebuildTask
+from girginosvm.features.guest.uefi_reset import ResetUefiTask
 from girginosvm.features.image.service import file_name
 from girginosvm.features.snapshot.handlers import create_snapshot, remove_new_snapshot
 from girginosvm.features.vm.on_host import plan as plans
@@ -91,4 +93,5 @@ HANDLERS: Final[dict[type, object]] = {
     ResetNetworkTask: TaskHandler(_reset_network, undo=_remove_snapshot),
     AddSshKeysTask: TaskHandler(_add_ssh_keys),
     SetPasswordTask: TaskHandler(_set_password),
+    ResetUefiTask: uefi_handler.HANDLER,
 }

@@ -14,6 +14,7 @@ from uuid import UUID
 
 from girginosvm.core.errors import HostError
 
+UNKNOWN_FORMAT: Final = "the file of the UEFI variables is damaged, or of an unknown format"
 _VOLUME: Final = struct.Struct("<40x4s4xH")  # signature, size of the header
 _STORE: Final = struct.Struct("<16sI8x")  # signature, size with this header
 _VARIABLE: Final = struct.Struct("<HB33xII16s")  # start mark, state, size of the name, size of the data, vendor
@@ -66,7 +67,7 @@ def _find_store(image: bytes) -> tuple[int, int]:
 
 
 def _unknown_format() -> HostError:
-    return HostError("uefi-variables-unusable", "the file of the UEFI variables is damaged, or of an unknown format")
+    return HostError("uefi-variables-unusable", UNKNOWN_FORMAT)
 
 
 def _records(store: bytes) -> Iterator[tuple[int, bytes, bytes]]:

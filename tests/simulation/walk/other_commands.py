@@ -25,6 +25,8 @@ LEFT_OUT = {
         *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),
     },
     "it only records a download": {"backup_files"},
+    "it only records that a script has run": {"script"},
+    "it needs a stopped VM with UEFI, and changes no disk; see test_uefi_reset.py": {"ResetUefi"},
     "a backup of the center concerns no VM": {"center_backup"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it follows a restore of the center; see test_restored_center.py": {"cluster_restore", "ReturnSettings"},

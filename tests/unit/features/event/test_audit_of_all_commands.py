@@ -46,6 +46,7 @@ RESULTS = {
     "vm.cloned",
     "vm.rebuilt",
     "vm.network-reset",
+    "vm.uefi-reset",
     "vm.ssh-keys-added",
     "vm.password-set",
     "vm.task-failed",

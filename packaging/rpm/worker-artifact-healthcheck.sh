@@ -1,0 +1,219 @@
+#!/bin/bash
+# Compares the installed files of girginosvm with the bundle that the installer has kept, and repairs them.
+#
+# It does not use the program, which may be what is damaged. It never installs another release, and stops no VM.
+set -uo pipefail
+umask 022
+export LC_ALL=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
+
+readonly USAGE="usage: ${0##*/} [--check | --sync] [--json]
+
+  --check  compare the files with the kept bundle, and the release with the cluster's (default)
+  --sync   also install the kept bundle again if files differ
+  --json   print the result as JSON
+
+Exit code: 0 equal or repaired, 1 differs, 2 not checked or not repaired."
+
+readonly KEPT=/var/lib/girginosvm/installer
+readonly UPDATE=/var/lib/girginosvm/update/request # exists while this host is being updated
+readonly RESULT=/run/girginosvm/file-check.json    # for girginosvm doctor
+# Not girginosvm-guests: stopping that shuts the VMs down.
+readonly SERVICES=(girginosvm-guard girginosvm-raft girginosvm)
+# The content, type, owner and mode of files count. Times do not.
+readonly VERIFY=(--verify --nodeps --noscripts --nomtime --nosignature)
+
+action='' json='' release='' cluster_release='' bundle_release='' package='' reference=''
+changed=() missing=()
+
+# --- the result ------------------------------------------------------------------------------------------------------
+
+quote() {
+    local text=${1//\\/\\\\}
+    text=${text//\"/\\\"}
+    printf '"%s"' "${text//[[:cntrl:]]/ }"
+}
+
+quote_list() {
+    local separator='' item
+    for item; do printf '%s' "$separator"; quote "$item"; separator=', '; done
+}
+
+as_json() {
+    cat <<END
+{
+  "state": "$1",
+  "message": $(quote "$2"),
+  "checked_at": "$(date -u +%Y-%m-%dT%H:%M:%SZ)",
+  "release": $(quote "${release%-*}"),
+  "cluster_release": $(quote "$cluster_release"),
+  "compared_with": $(quote "$reference"),
+  "changed": [$(quote_list "${changed[@]}")],
+  "missing": [$(quote_list "${missing[@]}")]
+}
+END
+}
+
+# Prints the result, and ends. STATE MESSAGE
+finish() {
+    local file
+    if [ -n "$json" ]; then
+        as_json "$1" "$2"
+    else
+        for file in "${changed[@]}"; do echo "changed: $file"; done
+        for file in "${missing[@]}"; do echo "missing: $file"; done
+        echo "$1: $2"
+    fi
+    if [ "$1" != skipped ] && [ -d ${RESULT%/*} ]; then as_json "$1" "$2" >$RESULT.new && mv $RESULT.new $RESULT; fi
+    case $1 in
+    equal | repaired) exit 0 ;;
+    differs) exit 1 ;;
+    *) exit 2 ;;
+    esac
+}
+
+# --- checks ----------------------------------------------------------------------------------------------------------
+
+read_arguments() {
+    local word
+    for word; do
+        case $word in
+        --check | --sync)
+            [[ -z $action || $action = "$word" ]] || { echo "use either --check or --sync" >&2; exit 2; }
+            action=$word
+            ;;
+        --json) json=yes ;;
+        -h | --help) echo "$USAGE"; exit 0 ;;
+        *) printf 'unknown option %q\n%s\n' "$word" "$USAGE" >&2; exit 2 ;;
+        esac
+    done
+}
+
+# Holds the installer's lock from here on. Files differ for a while during each change of packages.
+take_turn() {
+    [ "$(id -u)" = 0 ] || finish skipped "root is required; run it with sudo"
+    exec 8>/run/girginosvm-file-check.lock 9>/run/girginosvm-install.lock
+    flock --timeout 600 8 || finish skipped "another check has not ended within 10 minutes"
+    if ! flock --nonblock 9 || [ -e $UPDATE ]; then finish skipped "girginosvm is being installed or updated"; fi
+    skip_while_packages_change
+}
+
+skip_while_packages_change() {
+    if [[ $(lslocks --notruncate --noheadings --output PATH) == *rpm.lock* ]]; then
+        changed=() missing=()
+        finish skipped "another program is changing packages"
+    fi
+}
+
+# Sets $package to the kept RPM of the installed release, if there is one. A damaged bundle is no reference.
+find_package() {
+    local name
+    [ -e $KEPT ] || return 0
+    name=$(grep -sxE -m 1 '[0-9a-f]{64}  packages/girginosvm-[0-9][^/]*\.rpm' $KEPT/SHA256SUMS)
+    if ! ssh-keygen -q -Y verify -n girginosvm-bundle -I girginosvm -s $KEPT/SHA256SUMS.sig \
+        -f <(echo "girginosvm $(cat $KEPT/signer.pub)") <$KEPT/SHA256SUMS ||
+        ! (cd $KEPT && sha256sum --check --status --strict <<<"$name"); then
+        return 1
+    fi >/dev/null 2>&1
+    bundle_release=$(rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE}' "$KEPT/${name:66}") || return 1
+    [ "$bundle_release" != "$release" ] || package=$KEPT/${name:66}
+}
+
+# Sets $changed and $missing. Settings (c) are the administrator's, and some hosts install no documentation (d).
+compare_files() {
+    local output line status=0 has_lines=''
+    changed=() missing=()
+    if [ -n "$package" ]; then
+        reference=bundle output=$(rpm "${VERIFY[@]}" --package "$package" 2>&1) || status=$?
+    else
+        reference=rpm-database output=$(rpm "${VERIFY[@]}" girginosvm 2>&1) || status=$?
+    fi
+    while IFS= read -r line; do
+        [[ $line =~ ^(missing|[SM5DLUGTP.?]{9})\ +([a-z]\ )?(/.*)$ ]] || continue
+        has_lines=yes
+        case ${BASH_REMATCH[1]}/${BASH_REMATCH[2]} in
+        */'c ' | missing/'d ') ;;
+        missing/*) missing+=("${BASH_REMATCH[3]}") ;;
+        *) changed+=("${BASH_REMATCH[3]}") ;;
+        esac
+    done <<<"$output"
+    [[ $status = 0 || -n $has_lines ]] || finish unchecked "rpm cannot compare the files: ${output:-exit code $status}"
+}
+
+count_differences() { echo $((${#changed[@]} + ${#missing[@]})); }
+
+ask_agent() {
+    curl --silent --fail --max-time 10 --unix-socket /run/girginosvm/agent.sock "http://localhost$1"
+}
+
+# Sets $cluster_release to that of the leader. It asks this many times, since the service may just be starting.
+find_cluster_release() {
+    local try
+    for ((try = 1; try <= $1; try++)); do
+        cluster_release=$(ask_agent /v1/membership | grep -o '"role":"leader"[^}]*' |
+            sed -n 's/.*"release":"\([0-9A-Za-z.+~-]*\)".*/\1/p;q')
+        [ -z "$cluster_release" ] || return 0
+        [ $try = "$1" ] || sleep 1
+    done
+    return 1
+}
+
+# Nodes have different releases until the last one has had its turn.
+is_cluster_updating() { [[ $(ask_agent /v1/update) =~ \"state\":\"(checking|installing)\" ]]; }
+
+# --- the repair ------------------------------------------------------------------------------------------------------
+
+repair() {
+    local output before_changed=("${changed[@]}") before_missing=("${missing[@]}")
+    # rpm replaces each file at once, and keeps changed settings. It refuses if a newer release was installed meanwhile.
+    output=$(rpm --upgrade --replacepkgs --nodeps --noscripts --notriggers --nosignature "$package" 2>&1) ||
+        finish unrepaired "rpm could not install the kept bundle: $output"
+    compare_files
+    [ "$(count_differences)" = 0 ] || finish unrepaired "files still differ after the kept bundle was installed again"
+    changed=("${before_changed[@]}") missing=("${before_missing[@]}")
+    systemctl daemon-reload
+    # A process may have loaded a damaged file. Services that were stopped stay so.
+    if [[ " ${changed[*]} ${missing[*]}" =~ \ /usr/(libexec|lib/systemd)/ ]]; then
+        output=$(timeout 300 systemctl try-restart "${SERVICES[@]}" 2>&1) ||
+            finish unrepaired "the files were repaired, but the services do not start: ${output:-see girginosvm doctor}"
+    fi
+}
+
+main() {
+    local reinstall="run the installer of the cluster's release again" state=equal different=differs
+    local files is_damaged='' tries=3
+    read_arguments "$@"
+    take_turn
+    [ "$action" != --sync ] || different=unrepaired
+    release=$(rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm 2>&1 | sort -u | paste -sd ' ')
+    [[ $release =~ ^[0-9][^\ ]*$ ]] || {
+        files=$release release=''
+        finish unchecked "rpm does not have exactly one release of girginosvm ($files); $reinstall"
+    }
+    find_package || is_damaged=yes
+    compare_files
+
+    files="the files of girginosvm $release are those of the kept bundle"
+    [ -n "$package" ] || files="the files of girginosvm $release are those that rpm has installed"
+    if [ "$(count_differences)" != 0 ]; then
+        skip_while_packages_change
+        files="files of girginosvm $release differ: $(count_differences)"
+        [ -n "$package" ] || finish $different "$files. No intact bundle of this release is kept; $reinstall"
+        [ "$action" = --sync ] || finish differs "$files. Run: $0 --sync"
+        repair
+        state=repaired tries=30 files="files of girginosvm $release were installed again: $(count_differences)"
+    fi
+    [ -z "$is_damaged" ] || finish unchecked "the kept bundle in $KEPT is damaged; $reinstall"
+    [[ -z $bundle_release || -n $package ]] ||
+        finish $different "girginosvm $release is installed, but the kept bundle has $bundle_release; $reinstall"
+
+    find_cluster_release $tries ||
+        finish unchecked "$files, but the cluster's release is unknown; see: girginosvm quorum"
+    if [ "$cluster_release" != "${release%-*}" ]; then
+        if is_cluster_updating; then finish skipped "the cluster is being updated"; fi
+        finish $different "$files, but the cluster's leader has $cluster_release; see: girginosvm update status"
+    fi
+    finish $state "$files"
+}
+
+main "$@"
+exit

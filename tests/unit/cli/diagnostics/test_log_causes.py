@@ -1,0 +1,150 @@
+"""The catalogue of `doctor logs`: each pattern finds a line as its program writes it, and nothing that imitates one."""
+
+import re
+
+import pytest
+
+from girginosvm.cli.diagnostics.logs.catalogue import CAUSES, Writer, find_cause
+from girginosvm.core.texts.problem_pages import load_page
+from girginosvm.features.registry import REGISTRY
+from tests.architecture.test_problem_pages import PACKAGE, is_valid_command
+
+KERNEL, SYSTEMD, CHRONY, LIBVIRT, QEMU, AUDIT, SERVICE, FILE_CHECK, EVENT = Writer
+AVC = (
+    'avc:  denied  { write } for  pid=4417 comm="qemu-kvm" name="disk0.qcow2" dev="dm-2" ino=131 '
+    "scontext=system_u:system_r:svirt_t:s0:c498,c849 tcontext=system_u:object_r:default_t:s0 tclass=file permissive=0"
+)
+IO_ERROR = "IO error device='virtio-disk0' node-name='libvirt-1-format' reason="
+LINES = {
+    "io-error": (
+        (KERNEL, "I/O error, dev sda, sector 0 op 0x0:(READ) flags 0x0 phys_seg 1 prio class 0"),
+        (KERNEL, "critical medium error, dev nvme0n1, sector 2048 op 0x0:(READ) flags 0x0 phys_seg 1 prio class 2"),
+        (
+            KERNEL,
+            "md/raid1:md0: Disk failure on sdb1, disabling device.\nmd/raid1:md0: Operation continuing on 1 devices.",
+        ),
+        (KERNEL, "block drbd1: Local IO failed in __req_mod. Detaching..."),
+        (KERNEL, "drbd r0/0 drbd1001: Local IO failed in drbd_endio_write_sec_final. Detaching..."),
+        (QEMU, f"{IO_ERROR}'Input/output error'"),
+        (SERVICE, "journal.refused journal-faulty: [Errno 5] Input/output error"),
+    ),
+    "file-system-damaged": (
+        (KERNEL, "XFS (sde): Corruption of in-memory data (0x8) detected at xfs_trans_mod_sb+0xaa6/0xc60"),
+        (KERNEL, "XFS (vdc1): Metadata corruption detected at xfs_dir3_data_read_verify+0x7e/0x110 [xfs]"),
+        (KERNEL, "EXT4-fs error (device vdb2): ext4_lookup:1859: inode #131073: comm ls: deleted inode referenced"),
+    ),
+    "hardware-error": ((KERNEL, "EDAC MC3: 1 UE memory read error on CPU_SrcID#0_MC#3_Chan#0_DIMM#0 (channel:0"),),
+    "disk-full": (
+        (QEMU, f"{IO_ERROR}'No space left on device'"),
+        (LIBVIRT, "cannot write data to file '/etc/libvirt/qemu/web-0a1b2c3d.xml.new': No space left on device"),
+        (KERNEL, "device-mapper: thin: 253:2: switching pool to out-of-data-space (queue IO) mode"),
+        (SERVICE, "journal.refused journal-full: [Errno 28] No space left on device"),
+        (SERVICE, "vm.task-failed disk-full: the storage pool default is full; no snapshot was created"),
+    ),
+    "out-of-memory": (
+        (KERNEL, "Out of memory: Killed process 1669 (qemu-system-x86) total-vm:8673128kB, anon-rss:2761772kB"),
+        (SYSTEMD, r"machine-qemu\x2d1\x2dweb.scope: A process of this unit has been killed by the OOM killer."),
+        (QEMU, "qemu-kvm: cannot set up guest memory 'pc.ram': Cannot allocate memory"),
+    ),
+    "split-brain": (
+        (KERNEL, "drbd r0/0 drbd100 h2: Split-Brain detected but unresolved, dropping connection!"),
+        (KERNEL, "block drbd100: Split-Brain detected but unresolved, dropping connection!"),
+    ),
+    "drbd-module-mismatch": (
+        (KERNEL, "drbd_transport_rdma: disagrees about version of symbol ib_dealloc_pd_user"),
+        (KERNEL, "drbd_transport_tcp: Unknown symbol tls_server_hello_x509 (err -2)"),
+    ),
+    "image-corrupt": (
+        (
+            QEMU,
+            "qcow2: Marking image as corrupt: Preventing invalid write on metadata (overlaps with qcow2_header); "
+            "further corruption events will be suppressed",
+        ),
+    ),
+    "halted": ((SERVICE, "raft.halted: the disk is full"),),
+    "backup-damaged": ((EVENT, "vm.backup-damaged: "),),
+    "disk-stalled": ((SERVICE, "raft.flush-hangs: "),),
+    "selinux-denied": ((AUDIT, AVC),),
+    "clock-jumped": (
+        (CHRONY, "System clock was stepped by 60954.902717 seconds"),
+        (CHRONY, "Backward time jump detected!"),
+    ),
+    "conntrack-full": ((KERNEL, "nf_conntrack: nf_conntrack: table full, dropping packet"),),
+    "service-failed": (
+        (SYSTEMD, "girginosvm.service: Failed with result 'watchdog'."),
+        (SERVICE, "agent.start-failed settings-invalid: port: expected a whole number"),
+    ),
+    "internal-error": ((SERVICE, "vm.bug: KeyError('disk')"), (SERVICE, "http.internal-error: /v1/vms")),
+    "files-differ": ((FILE_CHECK, "missing: /usr/bin/girginosvm-center"),),
+    "live-migration-failed": (
+        (QEMU, "qemu-kvm: load of migration failed: Invalid argument"),
+        (SERVICE, "migration.ended live-migration-failed: the connection was lost"),
+    ),
+    "vm-crashed": (
+        (QEMU, "shutting down, reason=crashed"),
+        (QEMU, "KVM: entry failed, hardware error 0x80000021"),
+        (EVENT, "vm.crashed: "),
+    ),
+    "vm-failed": ((EVENT, "vm.problem: "),),
+    "replica-detached": ((EVENT, "vm.copy-failed: "),),
+    "node-lost": ((EVENT, "node.away: "),),
+    "backup-failed": ((EVENT, "vm.backup-failed: "),),
+}
+HARMLESS = (
+    (KERNEL, "I/O error, dev loop0, sector 108868 op 0x0:(READ) flags 0x0"),
+    (KERNEL, "I/O error, dev sr0, sector 0 op 0x0:(READ) flags 0x80700 phys_seg 1 prio class 0"),
+    (KERNEL, "drbd r0/0 drbd100 h2: helper command: /sbin/drbdadm initial-split-brain"),
+    (KERNEL, "drbd: module verification failed: signature and/or required key missing - tainting kernel"),
+    (KERNEL, "Memory cgroup out of memory: Killed process 9 (stress) total-vm:1kB"),
+    (CHRONY, "System clock was stepped by -1.707730 seconds"),
+    (QEMU, "qemu-kvm: load of migration failed: Input/output error"),
+    (QEMU, "shutting down, reason=destroyed"),
+    (AUDIT, AVC.replace("permissive=0", "permissive=1")),
+    (AUDIT, AVC.replace("svirt_t", "httpd_t")),
+    (SERVICE, "migration.ended migration-cancelled: the migration was cancelled"),
+)
+# Where guests and users choose text. The name of a process has at most 15 characters.
+QUOTES = (
+    (KERNEL, "{:.15}[4417]: segfault at 0 ip 000055d0 sp 00007ffc error 4"),
+    (KERNEL, "usb 1-1: Product: {}"),
+    (LIBVIRT, "internal error: unable to execute QEMU agent command 'guest-fsfreeze-freeze': {}"),
+    (LIBVIRT, "internal error: unable to execute QEMU agent command 'guest-fsfreeze-freeze': x\n{}"),
+    (QEMU, "qemu-kvm: warning: {}"),
+    (SYSTEMD, "Started run-u7.service - {}."),
+    (SERVICE, "vm.task-failed guest-agent-failed: {}"),
+    (EVENT, "vm.task-failed: vm.password of VM web failed: {}"),
+)
+
+
+@pytest.mark.parametrize(("code", "writer", "text"), [(code, *line) for code in LINES for line in LINES[code]])
+def test_line_shows_its_cause_only_if_the_right_program_has_written_it(code, writer, text):
+    assert {each: found[0].code for each in Writer if (found := find_cause(each, text))} == {writer: code}
+
+
+@pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.code)
+def test_cause_has_a_line_for_each_pattern_a_page_and_a_valid_command(cause):
+    for writer, pattern in cause.patterns:
+        assert any(re.match(pattern, text) for owner, text in LINES[cause.code] if owner is writer), pattern
+    assert load_page(cause.code)
+    program, *words = cause.next.split()
+    assert program != "girginosvm" or is_valid_command(words)
+
+
+@pytest.mark.parametrize(("writer", "text"), HARMLESS)
+def test_harmless_line_is_no_cause(writer, text):
+    assert find_cause(writer, text) is None
+
+
+@pytest.mark.parametrize(("writer", "template"), QUOTES)
+def test_quoted_line_is_no_cause(writer, template):
+    quoted = [template.format(text) for lines in LINES.values() for _, text in lines]
+    assert [text for text in quoted if find_cause(writer, text)] == []
+
+
+def test_names_of_events_and_log_lines_exist():
+    """Otherwise a cause would no longer be found after a renaming."""
+    source = "".join(path.read_text() for path in PACKAGE.rglob("*.py") if path.name != "catalogue.py")
+    kinds = {kind for feature in REGISTRY.features for kind in feature.event_messages}
+    for writer, text in (line for lines in LINES.values() for line in lines):
+        name = re.split("[ :]", text)[0]
+        assert name in kinds if writer is EVENT else writer is not SERVICE or f'"{name}"' in source, name

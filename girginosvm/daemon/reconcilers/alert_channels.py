@@ -1,0 +1,44 @@
+"""Creates the reconcilers that send alerts, and tells them what the Raft process knows about leader and quorum."""
+
+from __future__ import annotations
+
+from girginosvm.daemon.agent.controllers import Reconciler
+from girginosvm.daemon.cluster.quorum import read_only_reason
+from girginosvm.daemon.cluster.service import MembershipService
+from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
+from girginosvm.features.alert_channel.sending.quorum_watch import Contact, QuorumWatch
+from girginosvm.features.alert_channel.sending.reconciler import DeliveryReconciler
+from girginosvm.features.alert_channel.sending.sender import Sender
+from girginosvm.features.context import NodeContext
+from girginosvm.features.membership.votes import reported_voters
+
+
+def channel_reconcilers(context: NodeContext, membership: MembershipService) -> tuple[Reconciler, ...]:
+    """Return the reconcilers. They run on every node, and do not wait for a quorum."""
+
+    async def is_leading() -> bool:
+        snapshot = await membership.snapshot()
+        return snapshot.view.is_leader and read_only_reason(snapshot) is None
+
+    async def contact() -> Contact:
+        voters = await context.read(reported_voters)
+        return contact_of(await membership.snapshot(), voters, is_removed=membership.removed)
+
+    sender = Sender(context)
+    return DeliveryReconciler(context, sender, is_leading), QuorumWatch(context, sender, contact)
+
+
+def contact_of(snapshot: ClusterSnapshot, reported: tuple[str, ...], *, is_removed: bool) -> Contact:
+    """Return whether this node votes and has a leader. Pure.
+
+    The voters that the database has ``reported`` count while the Raft process does not answer. A leader that cannot
+    commit, because its disk is full, counts as none: it cannot send alerts either.
+    """
+    view = snapshot.view
+    voters = view.quorum_voters if snapshot.status else frozenset(reported or (view.node,))
+    unreachable = voters - view.reachable if snapshot.status else ()
+    return Contact(
+        is_voter=view.node in voters and not is_removed,
+        has_leader=read_only_reason(snapshot) is None if view.is_leader else bool(view.leader),
+        unreachable=tuple(sorted(map(view.name_of, unreachable))),
+    )

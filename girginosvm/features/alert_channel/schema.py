@@ -1,0 +1,29 @@
+"""The tables of channels and of their deliveries."""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+CHANGES: Final = (
+    SchemaChange(
+        1,
+        """
+CREATE TABLE alert_channel (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  settings TEXT NOT NULL, secrets TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL,
+  notice_position INTEGER NOT NULL, event_index INTEGER NOT NULL, event_number INTEGER NOT NULL,
+  delivered_at_ms INTEGER NOT NULL DEFAULT 0, failing_since_ms INTEGER NOT NULL DEFAULT 0,
+  error TEXT NOT NULL DEFAULT '', error_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE alert_delivery (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, channel TEXT NOT NULL, topic TEXT NOT NULL,
+  title TEXT NOT NULL, state TEXT NOT NULL, created_at_ms INTEGER NOT NULL, next_ms INTEGER NOT NULL,
+  ended_at_ms INTEGER NOT NULL DEFAULT 0, attempts INTEGER NOT NULL DEFAULT 0, is_refused INTEGER NOT NULL DEFAULT 0,
+  settled TEXT NOT NULL DEFAULT '', error TEXT NOT NULL DEFAULT ''
+) STRICT, WITHOUT ROWID;
+CREATE INDEX alert_delivery_channel ON alert_delivery (channel, topic, created_index);
+CREATE TABLE alert_delivery_content (id TEXT PRIMARY KEY, content TEXT NOT NULL) STRICT;
+""",
+        level=3,
+    ),
+)

@@ -61,7 +61,11 @@ class QuorumWatch:
         contact, before = await self._contact(), self._outage
         outage = self._outage = self._next_outage(contact, is_silenced)
         if outage is not before:
+            # A new message is saved first, so that it keeps its ID after a crash. The next round sends it, also if the
+            # disk is full or hangs: that may be the very cause.
             self._retries = {}
+            queue.keep_running("file", self._save)
+            return _POLL_S
         lacking = [channel for channel in channels if outage and channel.id not in outage.sent]
         if outage and outage.has_ended and (not lacking or outage.is_given_up(self._context.clock.wall_ms())):
             outage = self._outage = None
@@ -70,7 +74,7 @@ class QuorumWatch:
             if outage and self._retries.get(outage.message_id(channel.id), (0, now_ms))[1] <= now_ms:
                 queue.keep_running(channel.id, partial(self._send, outage, channel))
         if self._outage != self._saved:
-            queue.keep_running("file", self._save)  # a disk that is full or hangs may be the very cause
+            queue.keep_running("file", self._save)
         return _POLL_S
 
     def _read(self, reader: Reader) -> tuple[list[StoredChannel], bool]:

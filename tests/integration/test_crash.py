@@ -23,6 +23,7 @@ from girginosvm.hypervisor import drivers
 from girginosvm.hypervisor.failpoints import failpoint_names
 from tests.drivers.test_frozen_exports import FREEZE_FAILPOINTS
 from tests.integration.test_acme import ACME_FAILPOINTS
+from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
@@ -101,6 +102,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *LIVE_RESTORE_FAILPOINTS,
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
+        *CHANNEL_FAILPOINTS,
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,
         *MIGRATION_FAILPOINTS,

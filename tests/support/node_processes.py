@@ -204,6 +204,10 @@ class Node(LocalApi):
 
         super().wait_until(check, what)
 
+    def end_after_kill(self) -> None:
+        """Start no process again, so that one which dies at a failpoint stays away."""
+        self._stopping = True
+
     def pause(self) -> None:
         """Stop both processes with SIGSTOP, so that the node is unreachable for the others."""
         for process in self._processes.values():

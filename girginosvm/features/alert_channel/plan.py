@@ -19,7 +19,7 @@ from girginosvm.features.alert_channel.deliveries import QueueAlertDelivery
 from girginosvm.features.alert_channel.notification import Notification, SentNotice, describe_cluster
 from girginosvm.features.alert_channel.records import StoredChannel, StoredDelivery, Topic
 from girginosvm.features.event.queries import events_from
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.timestamps import parse_time_ms, rfc3339
 from girginosvm.state.reader import Reader
 
 GROUP_MS: Final[dict[Topic, int]] = {"alerts": 30_000, "events": 5000}
@@ -31,8 +31,6 @@ MAX_LISTED_NOTICES: Final = 30
 _MAX_TEXT: Final = 1000
 # Events about deliveries would cause further deliveries, without end if a receiver fails now and then.
 UNSENT_EVENTS: Final = ("channel.failed", "channel.recovered", "channel.gave-up")
-_FIRST_EVENT_SQL: Final = """SELECT at_ms FROM event WHERE (log_index, n) >= (?, ?) AND kind NOT IN (?, ?, ?)
-ORDER BY log_index, n LIMIT 1"""
 
 
 def topics_of(channel: StoredChannel) -> tuple[Topic, ...]:
@@ -57,8 +55,8 @@ def next_step(reader: Reader, channel: StoredChannel, topic: Topic) -> tuple[int
 def _first_unqueued_ms(reader: Reader, channel: StoredChannel, topic: Topic) -> int | None:
     if topic == "alerts":
         return next((notice.at_ms for notice in alerts.notices_after(reader, channel.notice_position, 1)), None)
-    at_ms: int | None = reader.value(_FIRST_EVENT_SQL, (*channel.position(topic), *UNSENT_EVENTS))
-    return at_ms
+    first = events_from(reader, channel.position(topic), 1, UNSENT_EVENTS)
+    return next((parse_time_ms(event.at) for _, event in first), None)
 
 
 def next_message(reader: Reader, channel: StoredChannel, topic: Topic, cluster: str, now_ms: int) -> QueueAlertDelivery:
@@ -130,5 +128,5 @@ def _to_sent(notice: Notice) -> SentNotice:
         since=rfc3339(notice.since_ms),
         at=rfc3339(notice.at_ms),
         text=notice.message.text[:_MAX_TEXT],
-        advice=notice.advice.text[:_MAX_TEXT] if notice.advice else "",
+        advice=notice.advice.text[:_MAX_TEXT],
     )

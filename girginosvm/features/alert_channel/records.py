@@ -10,10 +10,10 @@ import msgspec
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.alert.records import Severity
 from girginosvm.state.records import Database, Record
 
 ChannelKind = Literal["email", "webhook", "heartbeat"]
-MinSeverity = Literal["warning", "critical"]
 MailTls = Literal["starttls", "implicit", "none"]
 WebhookFormat = Literal["json", "slack", "mattermost", "discord", "teams", "text"]
 Topic = Literal["alerts", "events"]
@@ -26,7 +26,7 @@ class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
     whose other parts are secret."""
 
     kind: ChannelKind
-    min_severity: MinSeverity = "warning"
+    min_severity: Severity = "warning"
     label: str = ""
     ca_cert: str = ""
     host: str = ""

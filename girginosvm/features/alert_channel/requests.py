@@ -6,7 +6,8 @@ from typing import Annotated, Final
 
 from girginosvm.core.action import AgentRequest, action
 from girginosvm.core.fields import Name, field
-from girginosvm.features.alert_channel.records import ChannelKind, ChannelRef, MailTls, MinSeverity, WebhookFormat
+from girginosvm.features.alert.records import Severity
+from girginosvm.features.alert_channel.records import ChannelKind, ChannelRef, MailTls, WebhookFormat
 from girginosvm.features.alert_channel.responses import SavedAlertChannel, CheckedAlertChannel, ChannelAccess
 
 MAX_RECIPIENTS: Final = 50
@@ -20,7 +21,7 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
 
     idempotent = True
 
-    min_severity: Annotated[MinSeverity | None, field("Send only alerts of at least this severity.")] = None
+    min_severity: Annotated[Severity | None, field("Send only alerts of at least this severity.")] = None
     label: Annotated[
         Annotated[str, field("", max_length=60)] | None,
         field("What messages call this cluster; default: the host name of its center, or its oldest node."),

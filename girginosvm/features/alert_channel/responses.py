@@ -7,11 +7,11 @@ from typing import Literal
 import msgspec
 
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.alert.records import Severity
 from girginosvm.features.alert_channel.records import (
     ChannelKind,
     DeliveryState,
     MailTls,
-    MinSeverity,
     Topic,
     WebhookFormat,
 )
@@ -28,7 +28,7 @@ class AlertChannel(msgspec.Struct, frozen=True, kw_only=True):
     kind: ChannelKind
     target: str
     state: Literal["unused", "ok", "failing"]
-    min_severity: MinSeverity | None = None
+    min_severity: Severity | None = None
     label: str | None = None
     host: str | None = None
     port: int | None = None

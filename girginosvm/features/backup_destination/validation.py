@@ -184,8 +184,8 @@ def _private_key(text: str) -> str:
     return pem
 
 
-def _ca_cert(text: str) -> str:
-    """Only the certificates are kept: the file may have a private key as well."""
+def parse_ca_cert(text: str) -> str:
+    """Return only the certificates of a file, which may have a private key as well. Raises ValueError."""
     from cryptography import x509
 
     pem = "".join(f"{block}\n" for block in _CERTIFICATE.findall(_pem(text)))
@@ -227,5 +227,5 @@ _PARSERS: Final[dict[str, Callable[[str], str]]] = {
     "shared_drive": _word,
     "drive_token": _drive_token,
     "service_account": _service_account,
-    "ca_cert": _ca_cert,
+    "ca_cert": parse_ca_cert,
 }

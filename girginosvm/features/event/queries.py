@@ -38,9 +38,10 @@ _KIND_PERMISSIONS: Final = {
 }
 
 
-class _StoredEvent(Record, frozen=True, kw_only=True, rename={"resource": "noun", "reason": "why"}):
+class _StoredEvent(Record, frozen=True, kw_only=True, rename={"resource": "noun", "reason": "why", "number": "n"}):
     id: str
     log_index: int
+    number: int
     at_ms: int
     kind: str
     resource: str
@@ -103,6 +104,16 @@ def events_of_entry(reader: Reader, index: int, limit: int = 500) -> tuple[Event
     """Return the events of one log entry in order, for the live stream."""
     sql = "SELECT * FROM event WHERE log_index = ? ORDER BY n LIMIT ?"
     return _to_events(reader, reader.load(_StoredEvent, sql, (index, limit)))
+
+
+def events_from(
+    reader: Reader, position: tuple[int, int], limit: int, skipped_kinds: tuple[str, ...]
+) -> list[tuple[tuple[int, int], Event]]:
+    """Return the events from a position on, each with its own: its log index, and its number within that entry."""
+    kinds = ", ".join("?" * len(skipped_kinds))
+    sql = f"SELECT * FROM event WHERE (log_index, n) >= (?, ?) AND kind NOT IN ({kinds}) ORDER BY log_index, n LIMIT ?"
+    rows = reader.load(_StoredEvent, sql, (*position, *skipped_kinds, limit))
+    return [((row.log_index, row.number), event) for row, event in zip(rows, _to_events(reader, rows), strict=True)]
 
 
 @action(

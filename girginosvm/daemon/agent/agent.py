@@ -28,6 +28,7 @@ from girginosvm.daemon.agent.wiring import Components, Dependencies, build_compo
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import import_node
+from girginosvm.daemon.reconcilers.alert_channels import channel_reconcilers
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
 from girginosvm.daemon.secrets import Keyring, load_keyring
 from girginosvm.features import center_backup, storage_health, update
@@ -170,6 +171,7 @@ class Agent:
         import_path = self._config.path("raft", "bring")
         certificates = await self._start_api(components, hub) if has_peers else None
         starts_vms_early = has_peers and not self._config.witness and not import_path.exists()
+        self._controllers.start(group, channel_reconcilers(context, components.membership))
         if self._config.witness:  # it has the whole database, and may be the only voter that survives
             self._controllers.start(group, center_backup.MANIFEST.reconcilers(context))
             self._controllers.start(group, storage_health.MANIFEST.reconcilers(context))

@@ -52,8 +52,28 @@ def test_channels_are_added_tested_changed_and_removed_and_keep_their_secrets(
     outputs = [
         cli(
             node,
-            *("add", "ops", "--kind", "EMAIL", "--to", "ops@example.org, night@example.org", "--from", "vm@example.org"),
-            *("--host", "127.0.0.1", "--port", server.port, "--ca-cert", ca, "--user", "cluster", "--password-file", "-"),
+            *(
+                "add",
+                "ops",
+                "--kind",
+                "EMAIL",
+                "--to",
+                "ops@example.org, night@example.org",
+                "--from",
+                "vm@example.org",
+            ),
+            *(
+                "--host",
+                "127.0.0.1",
+                "--port",
+                server.port,
+                "--ca-cert",
+                ca,
+                "--user",
+                "cluster",
+                "--password-file",
+                "-",
+            ),
             stdin="planted-but-wrong\n",
         ),
         failed := cli(node, "test", "ops"),
@@ -77,7 +97,9 @@ def test_channels_are_added_tested_changed_and_removed_and_keep_their_secrets(
     assert receiver.calls[0].json["data"]["events"][0]["text"] == "alert channel hook was added"
 
     paths = (CHANNELS, f"{CHANNELS}/hook/deliveries", "/v1/events?limit=1000", "/v1/doctor")
-    shown = json.dumps([node.call("GET", path) for path in paths]) + "".join(each.stdout + each.stderr for each in outputs)
+    shown = json.dumps([node.call("GET", path) for path in paths]) + "".join(
+        each.stdout + each.stderr for each in outputs
+    )
     stored = shown.encode() + b"".join(file.read_bytes() for file in node.root.rglob("*") if file.is_file())
     assert (b"planted" in stored, receiver.secret[6:].encode() in stored) == (False, False)
     assert cli(node, "rm", "hook", "--yes").returncode == 0
@@ -110,18 +132,27 @@ def test_alerts_outlive_the_leader_and_the_quorum(
     second.wait_until(receiver.notices, "the alert about the lost node")
     sent, repeated = receiver.calls[:2]
     assert (repeated.headers["webhook-id"], repeated.body) == (sent.headers["webhook-id"], sent.body)
-    assert [(notice["rule"], notice["object_name"]) for notice in receiver.notices()] == [("node-unreachable", first_name)]
+    assert [(notice["rule"], notice["object_name"]) for notice in receiver.notices()] == [
+        ("node-unreachable", first_name)
+    ]
     second.wait_until(lambda: len(server.mails) == 4, "the e-mail")
     assert server.mails[3].message["Subject"].startswith(f"[CRITICAL] n1: node {first_name} ")
 
     with WebhookReceiver(tmp_path) as monitor:
-        second.call("POST", CHANNELS, {"name": "alive", "kind": "heartbeat", "url": monitor.url, "ca_cert": monitor.ca_cert})
-        witness.wait_for(CHANNELS, lambda page: [(item["state"], item["pending"]) for item in page["items"]] == [("ok", 0)] * 3)
+        second.call(
+            "POST", CHANNELS, {"name": "alive", "kind": "heartbeat", "url": monitor.url, "ca_cert": monitor.ca_cert}
+        )
+        witness.wait_for(
+            CHANNELS, lambda page: [(item["state"], item["pending"]) for item in page["items"]] == [("ok", 0)] * 3
+        )
         (witness.root / "fuse").write_text(failpoint)
         second.stop()
         witness.wait_until(lambda: witness.killed, "the crash before the message")
         witness.wait_until(lambda: len(receiver.notices()) == 2 and len(server.mails) == 5, "the lost quorum")
-        assert server.mails[4].message["Subject"] == "[CRITICAL] n1: no quorum: node w has no leader, and cannot reach n1, n2"
+        assert (
+            server.mails[4].message["Subject"]
+            == "[CRITICAL] n1: no quorum: node w has no leader, and cannot reach n1, n2"
+        )
         assert len(monitor.calls) == 1
         start_node(second.root.name, again=True)
         witness.wait_until(lambda: len(receiver.notices()) > 2 and len(monitor.calls) > 1, "the return of the quorum")

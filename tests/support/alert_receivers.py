@@ -77,7 +77,13 @@ class MailServer:
             "none": {},
         }[tls]
         self._controller = Controller(
-            self, "127.0.0.1", self.port, authenticator=self._sign_in, server_hostname="mail", ready_timeout=60, **options
+            self,
+            "127.0.0.1",
+            self.port,
+            authenticator=self._sign_in,
+            server_hostname="mail",
+            ready_timeout=60,
+            **options,
         )
 
     def __enter__(self) -> Self:
@@ -98,14 +104,14 @@ class MailServer:
         is_right = (given.login, given.password) == (self.user.encode(), self.password.encode())
         return AuthResult(success=is_right, handled=False, message=None if is_right else f"535 not {given.password!r}")
 
-    async def handle_RCPT(self, server: Any, session: Any, envelope: Any, address: str, options: Any) -> str:  # noqa: N802
+    async def handle_RCPT(self, server: Any, session: Any, envelope: Any, address: str, options: Any) -> str:
         if self.tls != "none" and not session.authenticated:
             return "530 5.7.0 Authentication required"
         if address not in self.refusals:
             envelope.rcpt_tos.append(address)
         return self.refusals.get(address, "250 OK")
 
-    async def handle_DATA(self, server: Any, session: Any, envelope: Any) -> str:  # noqa: N802
+    async def handle_DATA(self, server: Any, session: Any, envelope: Any) -> str:
         if self.data_reply.startswith("250"):
             self.mails.append(Mail(envelope.rcpt_tos, envelope.original_content, time.monotonic()))
         return self.data_reply
@@ -163,7 +169,7 @@ class WebhookReceiver(contextlib.ExitStack):
             def do_POST(self) -> None:
                 receiver._answer(self)
 
-            do_GET = do_POST  # noqa: N815
+            do_GET = do_POST
 
         self.port = self.enter_context(_serve(Handler, context))
         self.url = f"http{'s' if tls else ''}://127.0.0.1:{self.port}/hooks/planted-url-token"

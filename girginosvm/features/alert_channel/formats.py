@@ -55,5 +55,12 @@ def _adaptive_card(message: Notification) -> dict[str, Any]:
     lines = text_of(message, _MAX_CHAT_BYTES).splitlines()
     runs = [{"type": "TextRun", "text": message.title, "weight": "Bolder"}]
     runs += [{"type": "TextRun", "text": line.strip()} for line in lines if line]
-    card = {"type": "AdaptiveCard", "version": "1.2", "body": [{"type": "RichTextBlock", "inlines": [run]} for run in runs]}
-    return {"type": "message", "attachments": [{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}]}
+    card = {
+        "type": "AdaptiveCard",
+        "version": "1.2",
+        "body": [{"type": "RichTextBlock", "inlines": [run]} for run in runs],
+    }
+    return {
+        "type": "message",
+        "attachments": [{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}],
+    }

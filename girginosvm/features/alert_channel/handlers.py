@@ -19,7 +19,7 @@ from girginosvm.features.alert_channel.commands import StoreAlertChannel
 from girginosvm.features.alert_channel.deliveries import ReportAlertChannel
 from girginosvm.features.alert_channel.notification import Notification, describe_cluster
 from girginosvm.features.alert_channel.records import ChannelSettings, OpenChannel, StoredChannel
-from girginosvm.features.alert_channel.responses import SavedAlertChannel, CheckedAlertChannel, ChannelAccess
+from girginosvm.features.alert_channel.responses import ChannelAccess, CheckedAlertChannel, SavedAlertChannel
 from girginosvm.features.alert_channel.sending.connection import TIMEOUT_S
 from girginosvm.features.alert_channel.sending.sender import Sender
 from girginosvm.features.alert_channel.validation import SIGNING_PREFIX, with_changes
@@ -60,7 +60,9 @@ async def _store(context: NodeContext, channel: OpenChannel, name: str, old: Sto
     if settings.has_json and "signing_secret" not in channel.secrets:
         made["signing_secret"] = SIGNING_PREFIX + base64.b64encode(secrets.token_bytes(_SIGNING_KEY_BYTES)).decode()
     command = StoreAlertChannel(name=name, settings=settings, secrets=channel.secrets | made)
-    result = await propose_as_user(msgspec.structs.replace(command, id=old.id, revision=old.revision) if old else command)
+    result = await propose_as_user(
+        msgspec.structs.replace(command, id=old.id, revision=old.revision) if old else command
+    )
     row = await context.read(lambda reader: records.get_channel(reader, result["channel"]))
     # A repeated request has stored nothing. It gets the secret of the first one, unless that was replaced since.
     shows_secret = made and row.revision == result["revision"]

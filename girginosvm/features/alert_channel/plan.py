@@ -71,7 +71,9 @@ def next_message(reader: Reader, channel: StoredChannel, topic: Topic, cluster: 
     message, end = (_with_notices if topic == "alerts" else _with_events)(reader, channel, empty)
     content = msgspec.json.encode(message).decode() if message.title else ""
     start = channel.position(topic)
-    return QueueAlertDelivery(channel=channel.id, topic=topic, start=start, end=end, title=message.title, content=content)
+    return QueueAlertDelivery(
+        channel=channel.id, topic=topic, start=start, end=end, title=message.title, content=content
+    )
 
 
 def _with_notices(reader: Reader, channel: StoredChannel, empty: Notification) -> tuple[Notification, tuple[int, int]]:

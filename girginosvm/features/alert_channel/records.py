@@ -65,7 +65,7 @@ class OpenChannel(msgspec.Struct, frozen=True):
 class StoredChannel(Record, frozen=True, kw_only=True, rename={"settings_json": "settings", "secrets_json": "secrets"}):
     """A channel. Each of its secrets is encrypted with the cluster key.
 
-    All notices up to ``notice_position``, and all events before ``event_index`` and ``event_number``, are in deliveries.
+    Notices up to ``notice_position``, and events before ``event_index`` and ``event_number``, are in deliveries.
     """
 
     id: str
@@ -146,7 +146,9 @@ def all_channels(db: Database) -> list[StoredChannel]:
 
 def pending_deliveries(db: Database, channel: str, topic: Topic) -> list[StoredDelivery]:
     """Return the deliveries that are still to be made, the oldest first."""
-    sql = "SELECT * FROM alert_delivery WHERE channel = ? AND topic = ? AND state = 'pending' ORDER BY created_index, id"
+    sql = (
+        "SELECT * FROM alert_delivery WHERE channel = ? AND topic = ? AND state = 'pending' ORDER BY created_index, id"
+    )
     return db.load(StoredDelivery, sql, (channel, topic))
 
 

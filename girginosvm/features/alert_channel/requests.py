@@ -8,7 +8,7 @@ from girginosvm.core.action import AgentRequest, action
 from girginosvm.core.fields import Name, field
 from girginosvm.features.alert.records import Severity
 from girginosvm.features.alert_channel.records import ChannelKind, ChannelRef, MailTls, WebhookFormat
-from girginosvm.features.alert_channel.responses import SavedAlertChannel, CheckedAlertChannel, ChannelAccess
+from girginosvm.features.alert_channel.responses import ChannelAccess, CheckedAlertChannel, SavedAlertChannel
 
 MAX_RECIPIENTS: Final = 50
 _Line = Annotated[str, field("", max_length=254)]
@@ -37,7 +37,8 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
     password: Annotated[_Secret | None, field("email: password.", secret="seal")] = None
     url: Annotated[_Secret | None, field("webhook, heartbeat: URL to call.", flag="endpoint", secret="seal")] = None
     format: Annotated[
-        WebhookFormat | None, field("webhook: default: json, unless the URL is one of Slack, Discord or Teams.", flag="payload")
+        WebhookFormat | None,
+        field("webhook: default: json, unless the URL is one of Slack, Discord or Teams.", flag="payload"),
     ] = None
     events: Annotated[bool | None, field("webhook in the format json: send the event log, too.")] = None
     signing_secret: Annotated[

@@ -60,8 +60,8 @@ class AlertChannels(msgspec.Struct, frozen=True):
 
 
 class SavedAlertChannel(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A channel that was added or changed. ``signing_secret`` is there only if this request has made one: give it to the
-    receiver of the webhook, since it is not shown again."""
+    """A channel that was added or changed. ``signing_secret`` is there only if this request has made one: give it to
+    the receiver of the webhook, since it is not shown again."""
 
     id: str
     name: str
@@ -91,8 +91,8 @@ class CheckedAlertChannel(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlertDelivery(msgspec.Struct, frozen=True, kw_only=True):
-    """One message for a channel. ``id`` is its `webhook-id`, or the first part of its Message-ID. ``state``: `failed` if
-    it was given up. ``error``: why the last attempt has failed; ``error_said`` is the same text for translation."""
+    """One message for a channel. ``id`` is its `webhook-id`, or the first part of its Message-ID. ``state``: `failed`
+    if it was given up. ``error``: why the last attempt has failed; ``error_said`` is the same text for translation."""
 
     id: str
     topic: Topic

@@ -60,7 +60,9 @@ def with_changes(old: OpenChannel, given: Mapping[str, Any]) -> OpenChannel:
         for name in ("password", "bearer_token"):
             if values[name] and name not in changes:
                 raise _invalid(name, phrase("give it again for the new server"))
-    return OpenChannel(msgspec.convert(values, ChannelSettings), {name: values[name] for name in _SECRETS if values[name]})
+    return OpenChannel(
+        msgspec.convert(values, ChannelSettings), {name: values[name] for name in _SECRETS if values[name]}
+    )
 
 
 def _complete_mail(old: ChannelSettings, values: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
@@ -175,11 +177,15 @@ def _any_url(text: str, schemes: tuple[str, ...], expected: Message) -> str:
 
 
 def _url(text: str) -> str:
-    return _any_url(text, ("https", "http"), phrase("expected a URL such as {example}", example="https://example.com/a"))
+    return _any_url(
+        text, ("https", "http"), phrase("expected a URL such as {example}", example="https://example.com/a")
+    )
 
 
 def _proxy(text: str) -> str:
-    return _any_url(text, ("http",), phrase("expected a URL such as {example}", example="http://proxy.example.com:3128"))
+    return _any_url(
+        text, ("http",), phrase("expected a URL such as {example}", example="http://proxy.example.com:3128")
+    )
 
 
 def _bearer_token(text: str) -> str:

@@ -32,7 +32,9 @@ def by_urgency(notices: Sequence[SentNotice]) -> list[SentNotice]:
     for notice in notices:
         if notice.kind == "end" or notice.alert not in ended:
             seen[notice.rule, notice.kind] += 1
-            keyed.append(((notice.kind == "end", notice.severity != "critical", seen[notice.rule, notice.kind]), notice))
+            keyed.append(
+                ((notice.kind == "end", notice.severity != "critical", seen[notice.rule, notice.kind]), notice)
+            )
     return [notice for _, notice in sorted(keyed, key=lambda pair: pair[0])]
 
 

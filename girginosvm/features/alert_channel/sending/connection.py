@@ -46,7 +46,9 @@ class Connection:
         self.server = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         if any(is_forbidden_host(str(address[4][0])) for address in addresses):
-            raise SendError(phrase("{host} is a link-local or metadata address, which nodes never connect to", host=host))
+            raise SendError(
+                phrase("{host} is a link-local or metadata address, which nodes never connect to", host=host)
+            )
         errors = []
         for family, kind, protocol, _, address in addresses:
             try:

@@ -123,7 +123,9 @@ def _to_send_error(error: smtplib.SMTPException, server: str, settings: ChannelS
                 code=error.smtp_code,
             )
         case smtplib.SMTPResponseException() if error.smtp_code in range(400, 600):
-            reason = phrase("{server} has answered {reply}", server=server, reply=_reply((error.smtp_code, error.smtp_error)))
+            reason = phrase(
+                "{server} has answered {reply}", server=server, reply=_reply((error.smtp_code, error.smtp_error))
+            )
         case smtplib.SMTPResponseException():
             reason = phrase("{server} does not speak {protocol}", server=server, protocol="SMTP")
         case smtplib.SMTPServerDisconnected():

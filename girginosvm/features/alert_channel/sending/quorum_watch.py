@@ -47,7 +47,7 @@ class QuorumWatch:
         self._contact = contact
         self._path = context.settings.path("no-quorum.json")
         self._outage = self._saved = self._load()
-        # When this process has first seen no leader. Raft's own figure would count a time in which the host stood still.
+        # When this process has first seen no leader. Raft's figure would include a suspension of the host.
         self._leaderless_since_ms: int | None = None
         # For each message ID: the number of failures, and the time of the next attempt.
         self._retries: dict[str, tuple[int, int]] = {}
@@ -103,7 +103,11 @@ class QuorumWatch:
                 at_ms=wall_ms,
                 unreachable=contact.unreachable,
             )
-        return outage.followed(wall_ms, contact.unreachable, has_ended=False) if outage.is_reminder_due(wall_ms) else outage
+        return (
+            outage.followed(wall_ms, contact.unreachable, has_ended=False)
+            if outage.is_reminder_due(wall_ms)
+            else outage
+        )
 
     async def _send(self, outage: Outage, channel: StoredChannel) -> None:
         context, message_id = self._context, outage.message_id(channel.id)
@@ -136,5 +140,7 @@ class QuorumWatch:
         if outage is None:
             await asyncio.to_thread(self._path.unlink, missing_ok=True)
         else:
-            await asyncio.to_thread(replace_file, self._path, msgspec.json.encode(outage), failpoint_name="outage.rename")
+            await asyncio.to_thread(
+                replace_file, self._path, msgspec.json.encode(outage), failpoint_name="outage.rename"
+            )
         self._saved = outage

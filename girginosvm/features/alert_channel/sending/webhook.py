@@ -34,7 +34,9 @@ def signature(secret: str, message_id: str, timestamp_s: int, body: bytes) -> st
     return f"v1,{base64.b64encode(digest).decode()}"
 
 
-def post_message(connection: Connection, channel: OpenChannel, message_id: str, message: Notification, now_s: int) -> None:
+def post_message(
+    connection: Connection, channel: OpenChannel, message_id: str, message: Notification, now_s: int
+) -> None:
     """Send a message to a webhook. Each attempt is signed with its own time. Raises SendError or OSError."""
     media_type, body = webhook_body(channel.settings.format, message_id, message)
     headers = {"Content-Type": media_type, "webhook-id": message_id, "webhook-timestamp": str(now_s)}
@@ -71,14 +73,18 @@ def _request(
             if url.scheme == "https":
                 if proxy:
                     _open_tunnel(client.sock, proxy, url, connection)
-                client.sock = tls_context(channel.settings.ca_cert).wrap_socket(client.sock, server_hostname=url.hostname)
+                client.sock = tls_context(channel.settings.ca_cert).wrap_socket(
+                    client.sock, server_hostname=url.hostname
+                )
             client.request(method, target, body, headers)
             with client.getresponse() as response:
                 _require_success(response.status, connection.server)
     except http.client.RemoteDisconnected:
         raise SendError(phrase("{server} has closed the connection", server=connection.server)) from None
     except http.client.HTTPException:
-        raise SendError(phrase("{server} does not speak {protocol}", server=connection.server, protocol="HTTP")) from None
+        raise SendError(
+            phrase("{server} does not speak {protocol}", server=connection.server, protocol="HTTP")
+        ) from None
 
 
 def _open_tunnel(stream: socket.socket, proxy: SplitResult, url: SplitResult, connection: Connection) -> None:

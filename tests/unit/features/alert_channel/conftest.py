@@ -66,7 +66,10 @@ class TimedNode:
     def restart(self) -> None:
         """End the reconcilers wherever they are, and start new ones, which remember nothing."""
         self.stop()
-        reconcilers = DeliveryReconciler(self.context, self, self._is_leading), QuorumWatch(self.context, self, self._contact)
+        reconcilers = (
+            DeliveryReconciler(self.context, self, self._is_leading),
+            QuorumWatch(self.context, self, self._contact),
+        )
         self._controllers = [Controller(reconciler, self.context.log) for reconciler in reconcilers]
         self._tasks = [self.loop.create_task(controller.run()) for controller in self._controllers]
 

@@ -23,13 +23,22 @@ SIGN_IN = EMAIL | {"user": "cluster", "password": "planted"}
         (EMAIL | {"port": 25}, {"tls": "starttls"}),
         (EMAIL | {"tls": "none"}, {"port": 25}),
         (EMAIL | {"host": " Posta.Örnek.TR. "}, {"host": "posta.xn--rnek-4qa.tr"}),
-        (EMAIL | {"to": ("Ops@Example.ORG; Ada <ada+vm@b.org>", "Ops@example.org")}, {"to": ("Ops@example.org", "ada+vm@b.org")}),
-        (WEBHOOK | {"url": "\ufeffHooks.Slack.com/services/planted\r\n"}, {"origin": "https://hooks.slack.com", "format": "slack"}),
+        (
+            EMAIL | {"to": ("Ops@Example.ORG; Ada <ada+vm@b.org>", "Ops@example.org")},
+            {"to": ("Ops@example.org", "ada+vm@b.org")},
+        ),
+        (
+            WEBHOOK | {"url": "\ufeffHooks.Slack.com/services/planted\r\n"},
+            {"origin": "https://hooks.slack.com", "format": "slack"},
+        ),
         (WEBHOOK | {"url": "https://discord.com/api/webhooks/1/planted"}, {"format": "discord"}),
         (WEBHOOK | {"url": "https://a.b.logic.azure.com:443/w?sig=planted"}, {"format": "teams"}),
         (WEBHOOK | {"url": "https://notslack.com/planted"}, {"format": "json"}),
         (WEBHOOK | {"url": "https://hooks.slack.com/planted", "format": "text"}, {"format": "text"}),
-        (HEARTBEAT | {"url": "https://ada:planted@[2001:DB8::1]:8443?planted"}, {"origin": "https://[2001:db8::1]:8443"}),
+        (
+            HEARTBEAT | {"url": "https://ada:planted@[2001:DB8::1]:8443?planted"},
+            {"origin": "https://[2001:db8::1]:8443"},
+        ),
         (WEBHOOK | {"proxy": "ada:planted@proxy:3128"}, {"proxy_origin": "http://proxy:3128"}),
     ],
 )

@@ -36,7 +36,12 @@ def send(engine: Engine, tmp_path: Path):
     context.clock = SystemClock()
 
     async def send(
-        fields: dict[str, Any], *, settled: tuple[str, ...] = (), text: str = "is down", count: int = 1, timeout_s: float = 30
+        fields: dict[str, Any],
+        *,
+        settled: tuple[str, ...] = (),
+        text: str = "is down",
+        count: int = 1,
+        timeout_s: float = 30,
     ) -> Attempt:
         name = f"c{len(engine.log)}"
         channel = add_channel(engine, name, **fields)
@@ -118,7 +123,10 @@ async def test_mistakes_with_mail_are_named(send, server: MailServer) -> None:
 async def test_refused_recipient_does_not_keep_the_mail_from_the_others(send, server: MailServer) -> None:
     server.refusals["night@example.org"] = "550 No such user"
     attempt = await send(server.fields)
-    assert (attempt.is_final, attempt.error.text) == (True, "the recipient night@example.org was refused: 550 No such user")
+    assert (attempt.is_final, attempt.error.text) == (
+        True,
+        "the recipient night@example.org was refused: 550 No such user",
+    )
     server.refusals["night@example.org"] = "450 Greylisted"
     attempt = await send(server.fields)
     assert (attempt.is_final, attempt.settled) == (False, ("ops@example.org",))
@@ -163,7 +171,11 @@ async def test_teams_gets_an_adaptive_card_and_others_plain_text(send, receiver:
 
 @pytest.mark.parametrize(
     ("status", "words", "is_refused"),
-    [(302, "302 Found; redirects are not followed", False), (400, "400 Bad Request", True), (502, "502 Bad Gateway", False)],
+    [
+        (302, "302 Found; redirects are not followed", False),
+        (400, "400 Bad Request", True),
+        (502, "502 Bad Gateway", False),
+    ],
 )
 async def test_only_the_status_of_an_answer_is_shown(send, receiver, status: int, words: str, is_refused: bool) -> None:
     receiver.status = status
@@ -182,7 +194,9 @@ async def test_greeting_of_another_service_is_not_shown(send, tmp_path: Path) ->
         port = other.sockets[0].getsockname()[1]
         mail = await send(EMAIL | {"host": "127.0.0.1", "port": port})
         hook = await send(WEBHOOK | {"url": f"http://127.0.0.1:{port}", "insecure": True})
-    assert [mail.error.text, hook.error.text] == [f"127.0.0.1:{port} does not speak {name}" for name in ("SMTP", "HTTP")]
+    assert [mail.error.text, hook.error.text] == [
+        f"127.0.0.1:{port} does not speak {name}" for name in ("SMTP", "HTTP")
+    ]
 
 
 async def test_heartbeat_is_a_get_with_the_credentials_of_its_url(send, tmp_path: Path) -> None:
@@ -215,7 +229,9 @@ async def test_proxy_gets_the_whole_url_of_plain_http(send, tmp_path: Path) -> N
 async def test_server_that_never_answers_is_left_and_keeps_no_thread(send, kind: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
-        fields = EMAIL | {"host": "127.0.0.1", "port": port} if kind == "email" else WEBHOOK | {"url": f"127.0.0.1:{port}"}
+        fields = (
+            EMAIL | {"host": "127.0.0.1", "port": port} if kind == "email" else WEBHOOK | {"url": f"127.0.0.1:{port}"}
+        )
         assert (await send(fields, timeout_s=0.2)).error.text == f"127.0.0.1:{port} does not answer in time"
         threads = [thread for thread in threading.enumerate() if thread.name == "alert-channel"]
         for thread in threads:
@@ -223,8 +239,12 @@ async def test_server_that_never_answers_is_left_and_keeps_no_thread(send, kind:
         assert not any(thread.is_alive() for thread in threads)
 
 
-@pytest.mark.parametrize("address", ["169.254.169.254", "fe80::1", "::ffff:169.254.169.254", "fd00:ec2::254", "0.0.0.0"])
-def test_name_that_resolves_to_a_forbidden_address_opens_no_socket(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    "address", ["169.254.169.254", "fe80::1", "::ffff:169.254.169.254", "fd00:ec2::254", "0.0.0.0"]
+)
+def test_name_that_resolves_to_a_forbidden_address_opens_no_socket(
+    address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     found = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (each, 443)) for each in ("127.0.0.1", address)]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
     monkeypatch.setattr(socket, "socket", lambda *_: pytest.fail("a socket was opened"))

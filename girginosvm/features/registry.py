@@ -64,6 +64,7 @@ FEATURES: Final = (
     "inventory",
     "storage_health",
     "alert",
+    "alert_channel",
     "update",
     "script",
 )

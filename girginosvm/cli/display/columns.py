@@ -16,6 +16,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
     "backup key list": ("id", "current", "origin", "created_at", "confirmed_at"),
     "backup destination list": ("name", "kind", "location", "id"),
+    "alert channel list": ("name", "kind", "target", "state", "last_delivery_at", "last_error_at", "last_error"),
+    "alert channel deliveries": ("created_at", "state", "attempts", "title", "error", "id"),
     "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),
     "node numa": ("node", "numa_node", "cpus", "free_cpus", "free_memory_mb", "free_huge_pages", "disk_io"),
     "cpu-model list": ("name", "level", "on_all_nodes", "missing_on", "default"),

@@ -21,6 +21,8 @@ def result_notes(command: str, result: Any) -> list[str]:
         ]
     if command.startswith("update "):
         return _update_notes(command, result)
+    if command in ("alert channel add", "alert channel set", "alert channel test"):
+        return _channel_notes(result)
     if command == "cluster restored":
         return _restore_notes(result)
     if command.startswith("backup destination ") and "nodes" in result:
@@ -54,6 +56,16 @@ def _update_notes(command: str, result: dict[str, Any]) -> list[str]:
     if command == "update status" and result.get("code"):
         return ["Correct the cause and run `girginosvm update resume`, or run `update rollback` or `update abandon`."]
     return []
+
+
+def _channel_notes(result: dict[str, Any]) -> list[str]:
+    if "sent_by" in result:
+        away = ", ".join(result["not_asked"])
+        return [f"Warning: these voting nodes are unreachable, and were not tested: {away}"] if away else []
+    secret = (
+        ["Give the signing secret to the receiver now. It is not shown again."] if "signing_secret" in result else []
+    )
+    return [*secret, f"To see whether it works: girginosvm alert channel test {result['name']}"]
 
 
 def _destination_notes(result: dict[str, Any]) -> list[str]:

@@ -22,7 +22,7 @@ MARK_lab := lab and not soak
 MARK_build := build
 MARK_all := not soak
 
-.PHONY: help setup tools check lint types imports unit test compile demo demo-kill demo-look demo-back demo-down demo-failover golden exe rpm bundle bench soak lock sim
+.PHONY: help setup tools check lint types imports unit test compile demo demo-kill demo-look demo-back demo-down demo-failover golden exe rpm bundle releases bench soak lock sim
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-10s %s\n", $$1, $$2}'
@@ -98,7 +98,7 @@ golden: tools ## write the golden files; look at the difference before you commi
 exe: tools ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)
 	@PY=$(PY) nice -n 10 build/compile.sh
 
-bench: tools ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,rest,stages,place,fleet,lists,crowd,metrics,boot,login,snapshot,drbd,move,failover,warm,firewall,backup
+bench: tools ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,rest,stages,place,fleet,lists,crowd,metrics,boot,login,snapshot,drbd,move,failover,warm,firewall,backup,update
 	@ONLY=$(ONLY) $(PY) -m tests.benchmarks
 
 rpm: exe ## the package for AlmaLinux 10, in dist
@@ -106,6 +106,9 @@ rpm: exe ## the package for AlmaLinux 10, in dist
 
 bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FILE DEPS=DIR, see docs/install.md
 	@KEY=$(KEY) DEPS=$(DEPS) packaging/bundle.sh
+
+releases: ## write and sign the list of a mirror for updates; MIRROR=DIR KEY=FILE DAYS=30, see docs/update-mirror.md
+	@KEY=$(KEY) DAYS=$(DAYS) packaging/release_list.sh "$(MIRROR)"
 
 sim: tools ## random walks of a node, storms over a cluster and over its whole write path, in virtual time; SEEDS=100 FIRST=1
 	@SEEDS=$(or $(SEEDS),100) FIRST=$(or $(FIRST),1) $(PY) -m pytest tests/simulation -m "not soak"

@@ -44,6 +44,10 @@ def main() -> int:
         from girginosvm.daemon import guest_shutdown
 
         guest_shutdown.main(words[1:])
+    if command == "__check-release":
+        from girginosvm.daemon import release_check
+
+        return release_check.main(words[1:])
     if command == "__complete":
         from girginosvm.cli import local
         from girginosvm.cli.parsing import completion

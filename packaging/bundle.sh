@@ -1,5 +1,5 @@
 #!/bin/bash
-# Makes the file that installs girginosvm on a host: install.sh with the RPM and a signed list behind it.
+# Makes the file that installs girginosvm on a host: install.sh with the RPM, update.sh and a signed list behind it.
 #
 #   bundle.sh [RPM [OUTPUT]]     from the newest RPM in dist to dist
 #   KEY=FILE   SSH key that signs; a public key if the private one is in an agent. Default: a key for trials.
@@ -30,7 +30,7 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir "$work/packages"
-cp packaging/install.sh "$work"
+cp packaging/install.sh packaging/update.sh "$work"
 cp "$rpm" "$work/packages"
 if [ -n "${DEPS:-}" ]; then
     command -v createrepo_c >/dev/null || fail "createrepo_c is missing; make setup installs it"
@@ -48,7 +48,7 @@ fi
 key=$(realpath "$key")
 cut -d' ' -f1,2 "${key%.pub}.pub" >"$work/signer.pub"
 cd "$work"
-mapfile -t files < <(find install.sh packages -type f | LC_ALL=C sort)
+mapfile -t files < <(find install.sh update.sh packages -type f | LC_ALL=C sort)
 sha256sum "${files[@]}" >SHA256SUMS
 ssh-keygen -q -Y sign -n girginosvm-bundle -f "$key" SHA256SUMS
 files=(SHA256SUMS SHA256SUMS.sig signer.pub "${files[@]}")

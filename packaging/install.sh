@@ -6,6 +6,8 @@
 #
 # The packages come from a bundle with a signed list of its files, SHA256SUMS. In the single file that `make bundle`
 # writes, the bundle is behind this script. Otherwise it is the directory of this script.
+#
+# update.sh loads this file for its functions.
 set -euo pipefail
 umask 022
 export LC_ALL=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
@@ -35,11 +37,15 @@ all:
 
 readonly DATA=/var/lib/girginosvm
 readonly KEPT=$DATA/installer                  # the installed bundle; further nodes are installed from it
+readonly PREVIOUS=$DATA/installer.previous     # the bundle of the release before, to which the host can go back
+readonly TRIAL=$DATA/installer.trial           # a package that is unpacked to be tried
+readonly UPDATE=$DATA/update                   # the files of update.sh
 readonly NEW=$DATA/installer.new               # the bundle that is being installed
 readonly VERIFIED=$DATA/installer.verified     # the bundle of --bundle
 readonly UNFINISHED=$DATA/installer.unfinished # exists while packages are being installed
 readonly TESTED=/run/girginosvm-install.tested # the last change of packages after which the program has worked
 readonly FIRST_PASSWORD=$DATA/pki/first-password # until the first administrator has another one
+readonly LOCK=/run/girginosvm-install.lock
 readonly SETTINGS=/etc/girginosvm/girginosvm.toml
 readonly LOG=/var/log/girginosvm-install.log
 
@@ -53,6 +59,11 @@ warn() { say "warning: $*"; }
 fail() { say "$(echo "$*" | paste -sd ' ')"; exit 1; }
 problem() { problems+=("$*"); }
 installed() { rpm -q girginosvm >/dev/null 2>&1; }
+# These take the directory of a bundle.
+package_of() { echo "$1"/packages/girginosvm-[0-9]*.rpm; }
+release_of() { rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE}' "$(package_of "$1")" 2>/dev/null; }
+same_bundle() { cmp -s "$1/SHA256SUMS" "$2/SHA256SUMS"; }
+is_newer() { [ "$(rpm --eval "%{lua:print(rpm.vercmp('$1', '$2'))}")" = 1 ]; }
 
 read_arguments() {
     local name value
@@ -163,6 +174,8 @@ check_host() {
     fi
     user=$(lslocks --notruncate --noheadings --output COMMAND,PID,PATH | awk '$3 ~ /rpm\.lock$/ { print $1 " (process " $2 ")"; exit }')
     [ -z "$user" ] || problem "$user is changing packages; wait until it has ended"
+    [ ! -e $UPDATE/request ] ||
+        problem "an update of this host has not ended; it continues with: systemctl start girginosvm-update"
     [ "$(timedatectl show --property=NTPSynchronized --value 2>/dev/null)" = yes ] ||
         warn "the clock is not synchronized; it shows $(date). Use chrony, with a time server that all nodes reach"
     [ -n "$address" ] || [[ $(hostname -I) =~ [0-9] ]] ||
@@ -261,20 +274,38 @@ open_bundle() {
         take_file "$source" "$name" || { echo "(the bundle cannot be copied to $NEW)"; return 1; }
     done <$NEW/SHA256SUMS
     if ! (cd $NEW && sha256sum --check --status --strict SHA256SUMS) ||
-        { [ ${#sizes[@]} -gt 0 ] && ! sed '/^#file /Q' "$source" | cmp -s - $NEW/install.sh; }; then
+        { [ ${#sizes[@]} -gt 0 ] && ! sed '/^#file /Q' "$source" 2>/dev/null | cmp -s - $NEW/install.sh; }; then
         echo "the bundle was changed: its files differ from the signed list; copy it again"
         return 1
     fi
     say "the bundle is signed by $fingerprint"
 }
 
-# Compares the package in the bundle with the installed one, and with the clock.
+# Unpacks the package of a bundle into $TRIAL, and asks its program whether it can use the node's settings and database.
+# Prints the reason if not; the exit code is 5 if the database is too new. (A minimal AlmaLinux has no tar.)
+try_release() (
+    local variable
+    rm -rf $TRIAL
+    mkdir $TRIAL
+    rpm --install --root $TRIAL --nodeps --noscripts --notriggers --noplugins --nosignature "$(package_of "$1")" 2>&1 || return 1
+    while read -rd '' variable; do # settings from the unit of the service
+        export "${variable?}"
+    done < <(grep -sz '^GIRGINOSVM_' "/proc/$(systemctl show -P MainPID girginosvm)/environ")
+    $TRIAL/usr/bin/girginosvm __check-release $TRIAL 2>&1 </dev/null
+)
+
+# Compares the package in the bundle with the installed one, and with the clock. Only the previous bundle may be older.
 check_release() {
-    local new built old
-    read -r new built < <(rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE} %{BUILDTIME}\n' $NEW/packages/girginosvm-[0-9]*.rpm)
+    local new built old reason
+    read -r new built < <(rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE} %{BUILDTIME}\n' "$(package_of $NEW)")
     for old in $(installed && rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm); do
-        [ "$(rpm --eval "%{lua:print(rpm.vercmp('$old', '$new'))}")" != 1 ] ||
+        if ! is_newer "$old" "$new"; then
+            continue
+        elif ! same_bundle $NEW $PREVIOUS; then
             problem "girginosvm $old is installed, which is newer than $new in this bundle"
+        elif ! reason=$(try_release $NEW); then
+            problem "this host cannot go back to $new: $reason"
+        fi
     done
     [ "$(date +%s)" -ge "$built" ] ||
         problem "the clock is wrong: it shows $(date), before this release was made; set it with timedatectl set-time"
@@ -298,7 +329,7 @@ find_problems() {
 
 install_packages() {
     local package name old action=install options=(-y --setopt=localpkg_gpgcheck=0)
-    package=$(echo $NEW/packages/girginosvm-[0-9]*.rpm)
+    package=$(package_of $NEW)
     name=$(rpm -qp --nosignature "$package" 2>/dev/null)
     if rpm -q "$name" >/dev/null; then
         # An interrupted upgrade leaves the old package beside the new one.
@@ -474,10 +505,25 @@ join_cluster() {
 # From here on this release and its key are the installed ones. It is the last step of a first installation.
 keep_bundle() {
     [ -e $NEW ] || return 0
-    rm -rf $KEPT.old
+    find $NEW -exec sync {} +
     [ ! -e $KEPT ] || mv $KEPT $KEPT.old
     mv $NEW $KEPT
-    rm -rf $KEPT.old
+    keep_previous
+    sync $DATA
+}
+
+# Completes keep_bundle, also after an interruption. The replaced bundle becomes the previous one if it is older.
+keep_previous() {
+    [ -e $KEPT.old ] || return 0
+    if [ ! -e $KEPT ]; then
+        mv $KEPT.old $KEPT
+    elif [ -n "$(release_of $KEPT.old)" ] && is_newer "$(release_of $KEPT)" "$(release_of $KEPT.old)"; then
+        rm -rf $PREVIOUS
+        mv $KEPT.old $PREVIOUS
+    else
+        ! same_bundle $KEPT $PREVIOUS || { rm -rf $TRIAL && mv $PREVIOUS $TRIAL; }
+        rm -rf $KEPT.old $TRIAL
+    fi
 }
 
 print_result() {
@@ -497,17 +543,17 @@ print_result() {
 }
 
 clean_up() {
-    rm -rf $NEW $VERIFIED
+    rm -rf $NEW $VERIFIED $TRIAL
     rmdir --ignore-fail-on-non-empty $DATA 2>/dev/null || :
 }
 
 main() {
     read_arguments "$@"
     if [ "$(id -u)" = 0 ]; then
-        exec 9>/run/girginosvm-install.lock
+        exec 9>$LOCK
         flock -n 9 || { say "waiting for another installation on this host"; flock 9; }
         trap clean_up EXIT
-        [ -e $KEPT ] || [ ! -e $KEPT.old ] || mv $KEPT.old $KEPT # it was ended in keep_bundle
+        keep_previous
     fi
 
     if [ -n "$bundle" ]; then
@@ -539,5 +585,6 @@ main() {
     print_result
 }
 
+if (return 0 2>/dev/null); then return; fi # loaded by update.sh
 main "$@"
 exit

@@ -3,6 +3,7 @@
 #
 #   build.sh [TREE [OUTPUT]]     from dist/girginosvm.dist to dist
 #   PY=PYTHON  interpreter with the packages of the program     RELEASE=N  of the package     COMPRESSION=N  of zstd
+#   PACKAGE_VERSION=V  of a program that is not of this checkout
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 tree=$(realpath "${1:-dist/girginosvm.dist}")
@@ -20,7 +21,7 @@ packages=$(ls -dt "${XDG_CACHE_HOME:-$HOME/.cache}"/girginosvm/exe-env*/lib/pyth
 [ -n "$packages" ] || packages=$("$PY" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 "$PY" packaging/rpm/make_files.py "$work/made" "$tree" "$packages"
 
-version=$(sed -n 's/^version = "\(.*\)"$/\1/p' pyproject.toml)
+version=${PACKAGE_VERSION:-$(sed -n 's/^version = "\(.*\)"$/\1/p' pyproject.toml)}
 name=girginosvm-$version-${RELEASE:-1}.el10.x86_64.rpm
 bundled=$(find "$tree" -name '*.so*' -printf '%f\n' | LC_ALL=C sort -u | sed 's/[.+]/[&]/g' | paste -sd'|')
 rpmbuild -bb --quiet --nodeps --target x86_64-linux \

@@ -6,6 +6,8 @@
 %global units girginosvm-guard.service girginosvm-raft.service girginosvm.service
 # The socket starts, restarts and stops with girginosvm.service.
 %global worker_units girginosvm-worker.socket girginosvm-worker@.service girginosvm_workers.slice
+# girginosvm.service starts the first, and the first the second. The package never restarts that: it installs the package.
+%global update_units girginosvm-update.path girginosvm-update.service
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
 %global selinux_module /usr/share/selinux/packages/girginosvm.cil
 
@@ -67,7 +69,7 @@ ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm
 ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-center
 
 cd %{gvm_files}
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} girginosvm-guests.service
+install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{update_units} girginosvm-guests.service
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
 install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
 install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
@@ -99,7 +101,7 @@ if command -v firewall-cmd >/dev/null; then firewall-cmd --quiet --reload || :; 
 
 %preun
 if [ $1 -eq 0 ]; then
-    %{systemd_helper} remove-system-units %{units} || :
+    %{systemd_helper} remove-system-units %{units} girginosvm-update.path || :
 fi
 
 %postun
@@ -116,6 +118,8 @@ fi
 /usr/lib/systemd/system/girginosvm-guard.service
 /usr/lib/systemd/system/girginosvm-guests.service
 /usr/lib/systemd/system/girginosvm-raft.service
+/usr/lib/systemd/system/girginosvm-update.path
+/usr/lib/systemd/system/girginosvm-update.service
 /usr/lib/systemd/system/girginosvm-worker.socket
 /usr/lib/systemd/system/girginosvm-worker@.service
 /usr/lib/systemd/system/girginosvm.service

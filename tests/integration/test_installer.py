@@ -347,9 +347,19 @@ def test_upgrade_accepts_only_the_installed_key(releases: tuple[Release, Release
         assert host.run("systemctl", "show", "-P", "MainPID", "girginosvm").stdout != started
         assert [center["state"] for center in host.read("center", "status")] == ["serving"]
 
+        # Of all older bundles, only the previous one is accepted.
+        host.run("mv", f"{KEPT}.previous", "/root/previous")
         host.copy(old.bundle)
         code, output = host.install()
         assert (code, "which is newer than" in output) == (1, True), output
+        host.run("mv", "/root/previous", f"{KEPT}.previous")
+        settings.write_text("of_the_new_release = 1\n")
+        code, output = host.install(script=f"{KEPT}.previous/install.sh")
+        assert (code, "nothing was changed" in output, "of_the_new_release" in output) == (1, True, True), output
+        settings.write_text("")
+        code, output = host.install(NO_VM, script=f"{KEPT}.previous/install.sh")
+        assert (code, host.installed()) == (0, first), output
+        assert [path.name for path in (host.files / KEPT[1:]).parent.glob("installer*")] == ["installer"]
 
         host.copy(new.foreign)
         code, output = host.install("--key", fingerprint, NO_VM)

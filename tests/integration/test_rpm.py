@@ -115,7 +115,7 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
 
     assert host.rpm("-e", "girginosvm").returncode == 0
     assert host.take_calls() == [
-        f"systemd-update-helper remove-system-units {UNITS}",
+        f"systemd-update-helper remove-system-units {UNITS} girginosvm-update.path",
         "semodule -X 200 -r girginosvm",
     ]
     assert settings.with_name("girginosvm.toml.rpmsave").read_text() == 'node_name = "h1"\n'
@@ -126,7 +126,7 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     units = []
     for source in sorted(
-        file for kind in ("service", "socket", "slice") for file in REPO.glob(f"packaging/rpm/*.{kind}")
+        file for kind in ("service", "socket", "slice", "path") for file in REPO.glob(f"packaging/rpm/*.{kind}")
     ):
         text = re.sub("^Documentation=.*\n", "", source.read_text(), flags=re.MULTILINE)  # the page is not installed
         units.append(tmp_path / source.name)

@@ -18,7 +18,7 @@ from girginosvm.daemon import service_manager
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.raft_process import recovery, restore
-from girginosvm.daemon.raft_process.leadership import LeadershipMonitor
+from girginosvm.daemon.raft_process.leadership import LeadershipMonitor, hand_over_before_stop
 from girginosvm.daemon.raft_process.upgrade import UpgradeManager
 from girginosvm.features.registry import REGISTRY
 from girginosvm.raft.apply.apply_loop import Retention
@@ -122,6 +122,8 @@ class RaftInstance:
             task.cancel()
         if restart_requested.done():
             await asyncio.sleep(_RESTART_DELAY_S)
+        elif isinstance(self.raft, ClusterNode):
+            await hand_over_before_stop(self.raft, self._clock, self._log)
         server.close()
         await self.raft.stop()
         self._upgrade.close()

@@ -1,4 +1,4 @@
-"""Gives leadership away while this node's agent does not respond, or while its database is missing.
+"""Gives leadership away while this node's agent does not respond, while its database is missing, or before it stops.
 
 The leader's agent does the leader's work, with the data in its database. Without either, another node must lead.
 """
@@ -20,6 +20,8 @@ AGENT_TIMEOUT_MS: Final = 10_000  # the agent requests the status at least every
 # The successor's agent may not respond either. This keeps the leadership from moving in circles.
 _TRANSFER_COOLDOWN_MS: Final = 60_000
 _CHECK_INTERVAL_S: Final = 1.0
+_HAND_OVER_LIMIT_MS: Final = 2_000
+_HAND_OVER_POLL_S: Final = 0.01
 
 
 def pick_successor(status: Status) -> str:
@@ -27,6 +29,23 @@ def pick_successor(status: Status) -> str:
     if status.role != "leader":
         return ""
     return leader_preference.pick_successor(create_cluster_view(status))
+
+
+async def hand_over_before_stop(raft: ClusterNode, clock: Clock, log: Logger) -> None:
+    """Let another voter lead, so that changes do not have to wait until the others notice that this node is gone.
+
+    If they have no quorum without this node, a new leader would only accept changes that it cannot commit.
+    """
+    status = raft.status()
+    successor = pick_successor(status)
+    remaining = set(status.voters) & set(status.connected) - {status.member}
+    if not successor or 2 * len(remaining) <= len(status.voters):
+        return
+    log.info("raft.hands-over", to=successor, reason="this node stops")
+    raft.transfer_leadership(successor)
+    deadline_ms = clock.monotonic_ms() + _HAND_OVER_LIMIT_MS
+    while raft.status().leader in ("", status.member) and clock.monotonic_ms() < deadline_ms:  # noqa: ASYNC110
+        await asyncio.sleep(_HAND_OVER_POLL_S)
 
 
 class LeadershipMonitor:

@@ -42,7 +42,7 @@ def result_notes(command: str, result: Any) -> list[str]:
 def _update_notes(command: str, result: dict[str, Any]) -> list[str]:
     if command == "update check" and not result.get("mirror"):
         return [
-            "No mirror of releases is set, so nobody was asked. To set one: girginosvm update mirror set URL",
+            "No mirror of releases is set, so none was asked. To set one: girginosvm update mirror set URL",
             "To update from a file: girginosvm update apply --file BUNDLE",
         ]
     if command == "update check":

@@ -16,6 +16,7 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.settings import Settings
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.update.requests import SendBundle
@@ -50,7 +51,14 @@ def _differs() -> SafetyCheckFailed:
 
 async def keep(context: NodeContext, file: Path, *, sha256: str = "") -> VerifiedBundle:
     """Verify a file in the directory with this node's key and against ``sha256``, if given. Then give it its name."""
-    bundle = await context.releases.verify(file)
+    try:
+        bundle = await context.releases.verify(file)
+    except SafetyCheckFailed as error:
+        if error.detail_message is None:
+            raise
+        values = {**error.detail_message.values, "name": [phrase("the bundle")]}  # users do not know the file's name
+        detail = Message(error.detail_message.code, values)
+        raise SafetyCheckFailed(error.code, detail, hint=error.hint_message or error.hint) from error
     if sha256 not in ("", bundle.sha256):
         raise _differs()
     await asyncio.to_thread(fsync_path, file)

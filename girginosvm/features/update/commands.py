@@ -10,9 +10,8 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.update import service
-from girginosvm.features.update.records import COMPLETE, OPEN, Update, find_update, node_updates
+from girginosvm.features.update.records import COMPLETE, Update, find_update, node_updates
 from girginosvm.features.update.responses import UpdateChanged
-from girginosvm.features.update_turns import nodes_in_turn
 from girginosvm.state.tx import Tx
 
 
@@ -104,7 +103,7 @@ class ResumeUpdate(Command, frozen=True, kw_only=True):
         if update is None or service.find_stoppage(tx) is None:
             raise Conflict("update-none", phrase("no update is stopped"), hint=service.STATUS_HINT)
         for row in node_updates(tx):
-            if row.state not in ("turn", "done"):
+            if row.state in ("pending", "ready", "failed"):
                 service.check_again(tx, row, is_rollback=update.is_rollback)
         service.change_update(tx, is_forced=int(update.is_forced or self.force))
         if update.state not in COMPLETE:
@@ -123,28 +122,23 @@ class ResumeUpdate(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class AbandonUpdate(Command, frozen=True, kw_only=True):
-    """A turn that has begun goes on to its end. `update rollback` is no longer possible, but `update apply` is."""
+    """A turn that has begun goes on to its end. `update rollback` is no longer possible, but `update apply` is.
+    If only nodes are left that were unreachable, it gives up just those."""
 
     def apply(self, tx: Tx) -> UpdateChanged:
-        update = find_update(tx)
-        if update is None or update.state not in COMPLETE or all(row.state == "done" for row in node_updates(tx)):
-            update = service.require_open_update(tx)
-        if update.state in COMPLETE:
-            _leave_out_late_nodes(tx, update)
+        update = service.require_last_update(tx)
+        late = [row for row in node_updates(tx) if row.state in ("pending", "ready", "failed")]
+        if update.state in COMPLETE and late:
+            for row in late:
+                service.change_node(tx, row.node, "skipped")
+        elif update.state == "installed":
+            detail = phrase("all nodes have release {release} already", release=update.to_release)
+            raise Conflict("release-installed", detail, hint=phrase("run girginosvm update confirm or update rollback"))
         else:
+            service.require_open_update(tx)
             service.change_update(tx, state="abandoned", code="", why="")
         service.record_event(tx, update, "update.abandoned")
         return _changed(tx, update)
-
-
-def _leave_out_late_nodes(tx: Tx, update: Update) -> None:
-    """The other nodes have the release, so this confirms it."""
-    turns = nodes_in_turn(tx)
-    for row in node_updates(tx):
-        if row.state != "done" and row.node not in turns:
-            service.forget_node(tx, row.node)
-    if update.state in OPEN:
-        service.change_update(tx, state="confirmed", why="")
 
 
 @action(

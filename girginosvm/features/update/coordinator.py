@@ -18,6 +18,10 @@ from girginosvm.state.reader import Reader
 _POLL_S: Final = 1.0
 # A new leader does not know at once which nodes it reaches, and how far they are.
 _SETTLE_MS: Final = 2000
+_STATES: Final = (
+    "SELECT u.state FROM update_node u JOIN member ON member.id = u.node "
+    "WHERE u.state <> 'ready' OR u.node NOT IN (SELECT node FROM node_away) ORDER BY u.node"
+)
 
 
 class UpdateCoordinator:
@@ -80,7 +84,7 @@ def _activity(reader: Reader) -> tuple[bool, bool]:
     update = find_update(reader)
     if update is None:
         return False, False
-    states = set(reader.column("SELECT u.state FROM update_node u JOIN member ON member.id = u.node ORDER BY u.node"))
+    states = set(reader.column(_STATES))
     has_late_turn = "ready" in states and "failed" not in states and update.state not in ("stopped", "abandoned")
     is_active = update.state in RUNNING or "turn" in states or has_late_turn
     return is_active or update.state == "installed" or (bool(update.why) and update.state != "stopped"), is_active

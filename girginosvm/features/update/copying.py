@@ -38,7 +38,7 @@ def choose_sources(
     if is_patient and place >= max(1, _COPIES_PER_NODE * len(holders)):
         return None
     first = place % len(holders) if holders else 0
-    return (holders[first:] + holders[:first])[:_MAX_NODES_TRIED] + [MIRROR] * bool(update.source)
+    return (holders[first:] + holders[:first])[:_MAX_NODES_TRIED] + [MIRROR] * bool(update.url)
 
 
 async def fetch_bundle(context: NodeContext, update: Update) -> None:
@@ -62,7 +62,7 @@ async def fetch_bundle(context: NodeContext, update: Update) -> None:
 
 
 def _read(context: NodeContext, update: Update, source: str) -> AsyncGenerator[bytes, None]:
-    return mirror.download(update.source) if source == MIRROR else bundles.from_node(context, source, update.sha256)
+    return mirror.download(update.url) if source == MIRROR else bundles.from_node(context, source, update.sha256)
 
 
 async def _wait_for_sources(context: NodeContext, update: Update) -> list[str]:

@@ -100,7 +100,7 @@ async def _describe_release(context: NodeContext, request: requests.ApplyUpdate,
         to_release=release,
         sha256=sha256,
         size_bytes=size_bytes,
-        source=source,
+        url=source,
         backup_to=request.destination,
         is_forced=request.force,
     )
@@ -130,8 +130,8 @@ async def apply_update(context: NodeContext, request: requests.ApplyUpdate, _: A
             raise SafetyCheckFailed("update-costs-quorum", why, hint="girginosvm quorum")
     if not request.force and (findings := await context.control.critical_findings()):
         raise unhealthy_error(findings)
-    if request.dry_run and start.source and await bundles.find(context, start.sha256) is None:
-        await bundles.receive(context, mirror.download(start.source), sha256=start.sha256, max_bytes=start.size_bytes)
+    if request.dry_run and start.url and await bundles.find(context, start.sha256) is None:
+        await bundles.receive(context, mirror.download(start.url), sha256=start.sha256, max_bytes=start.size_bytes)
     notes = _notes(outdated, facts)
     return responses.UpdatePlan(
         id="" if request.dry_run else (await propose_as_user(start))["update"],

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 import msgspec
 
 from girginosvm.core.action import Query, action
@@ -32,6 +34,8 @@ from girginosvm.state.reader import Reader
 )
 class ShowUpdate(Query, frozen=True, kw_only=True):
     """It also says what the next turn waits for, or why the update has stopped."""
+
+    etag_rows: ClassVar = (("update_run", "one"), ("update_mirror", "one"))
 
     def fetch(self, reader: Reader) -> UpdateStatus:
         rows, away = {row.node: row for row in node_updates(reader)}, unreachable_nodes(reader)

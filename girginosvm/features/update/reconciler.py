@@ -28,6 +28,7 @@ from girginosvm.state.reader import Reader
 _POLL_S: Final = 0.5
 _SECOND_OPINION_S: Final = 10.0  # `doctor` also fails for a moment after a start or an election
 _HANDOVER_ATTEMPTS: Final = 20  # then the restart causes an election, which only takes longer
+_LATE_NODE: Final = "SELECT 1 FROM update_node WHERE state NOT IN ('done', 'skipped') LIMIT 1"
 _NO_CLUSTER: Final = (NoQuorum, OutcomeUnknown, Unavailable)
 
 
@@ -63,7 +64,7 @@ class NodeUpdateReconciler:
         update = find_update(reader)
         if update is None:
             return None, None, ""
-        has_late_nodes = update.state == "confirmed" and reader.one("SELECT 1 FROM update_node WHERE state <> 'done'")
+        has_late_nodes = update.state == "confirmed" and reader.one(_LATE_NODE)
         needed = update.sha256 if has_late_nodes or holds_level(reader) else ""
         return update, find_node_update(reader, self._context.node), needed
 
@@ -125,14 +126,18 @@ class _Part:
             await self._prepare_restart()
             await self._request(self._turn_id, "rollback" if self._row.is_rollback else "install")
         ended = await self._follow(self._turn_id)
-        values = {"release": self._goal, "reason": ended.reason}
         if ended.state == "returned":
             detail = phrase(
-                "release {release} did not work, so the node has returned to its old one: {reason}", **values
+                "release {release} did not work, so the node has returned to its old one: {reason}",
+                release=self._goal,
+                reason=ended.reason,
             )
             raise HostError("update-returned", detail)
         if ended.state != "done":
-            raise HostError("update-install-failed", phrase("release {release} was not installed: {reason}", **values))
+            raise HostError(
+                "update-install-failed",
+                phrase("release {release} was not installed: {reason}", release=self._goal, reason=ended.reason),
+            )
         return "done"
 
     async def _prepare_restart(self) -> None:

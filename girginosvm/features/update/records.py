@@ -30,7 +30,7 @@ class Update(Record, frozen=True, kw_only=True):
     to_release: str
     sha256: str  # of the bundle
     size_bytes: int
-    source: str  # the URL of the bundle; empty for an upload
+    url: str  # of the bundle; empty for an upload
     origin: str  # the node that got the request
     is_forced: bool  # critical findings of `doctor` do not stop it
     backup_to: str  # the ID of a destination; empty: a node's directory
@@ -46,6 +46,7 @@ class Update(Record, frozen=True, kw_only=True):
 
 class NodeUpdate(Record, frozen=True, kw_only=True):
     """The part of one node. ``state`` goes from pending over ready and turn to done, or becomes failed.
+    It is skipped if a user has given up a node that was late.
 
     ``request`` names the node's present check or turn, in its reports.
     """

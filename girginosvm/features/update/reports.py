@@ -40,7 +40,7 @@ class StartUpdate(Command, frozen=True, kw_only=True):
     to_release: Release
     sha256: Annotated[str, field("Checksum of the bundle.", pattern=r"^[0-9a-f]{64}$")]
     size_bytes: Annotated[int, field("Size of the bundle.", ge=0, le=2**62)]
-    source: Annotated[str, field("URL of the bundle; empty: this node has it.", max_length=2000)] = ""
+    url: Annotated[str, field("URL of the bundle; empty: this node has it.", max_length=2000)] = ""
     backup_to: Annotated[str, field("ID of the destination for the backup of the center.", max_length=64)] = ""
     is_forced: Annotated[bool, field("Critical findings of `doctor` do not stop the update.")] = False
 
@@ -52,12 +52,13 @@ class StartUpdate(Command, frozen=True, kw_only=True):
         tx.execute("DELETE FROM update_run WHERE true")
         tx.insert(
             "update_run",
+            one=1,
             id=tx.new_id(),
             from_release=self.from_release,
             to_release=self.to_release,
             sha256=self.sha256,
             size_bytes=self.size_bytes,
-            source=self.source,
+            url=self.url,
             origin=tx.node,
             is_forced=int(self.is_forced),
             backup_to=self.backup_to,
@@ -69,7 +70,7 @@ class StartUpdate(Command, frozen=True, kw_only=True):
         )
         for node in tx.column("SELECT id FROM member WHERE state = 'member' ORDER BY id"):
             service.enroll(tx, node)
-        tx.execute("UPDATE update_node SET has_bundle = ? WHERE node = ?", (int(not self.source), tx.node))
+        tx.execute("UPDATE update_node SET has_bundle = ? WHERE node = ?", (int(not self.url), tx.node))
         update = service.require_open_update(tx)
         service.record_event(tx, update, "update.started")
         return {"update": update.id}

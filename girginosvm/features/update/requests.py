@@ -15,7 +15,7 @@ from girginosvm.features.update import responses
     response=responses.UpdateCheck,
 )
 class CheckForUpdate(AgentRequest, frozen=True, kw_only=True):
-    """Without a mirror nobody is contacted. `update mirror set` chooses one."""
+    """Without a mirror no server is contacted. `update mirror set` chooses one."""
 
 
 @action(

@@ -10,9 +10,9 @@ from girginosvm.core.texts.messages import Message
 class NodeProgress(msgspec.Struct, frozen=True, kw_only=True):
     """A node in an update.
 
-    ``state``: pending (it has not checked the release yet), ready (it waits for its turn), turn, done, failed or skipped;
-    empty if it has no part in the last update. ``step`` says what it is doing. ``why`` is the error, and ``why_said`` the
-    same for translation.
+    ``state``: pending (it has not checked the release yet), ready (it waits for its turn), turn, done, failed or
+    skipped; empty if it has no part in the last update. ``step`` says what it is doing. ``why`` is the error, and
+    ``why_said`` the same for translation.
     """
 
     id: str

@@ -57,6 +57,8 @@ REASONS = {
     "self._deduplicator.run_once": IN_PROCESS,
     "handler": "daemon/api/backend.py: the steps of each handler are in this table",
     "self._uploads.store": "daemon/api/uploads.py: has failpoints",
+    "keep_upload": "renames a verified file; a client without an answer uploads it again",
+    "self._doctor.run_checks": "reads the database and the host, and changes nothing",
     "open_serial_output": READS_DATABASE,
     "task": IN_PROCESS,
     "self._consoles.create_ticket": READS_DATABASE,

@@ -74,6 +74,9 @@ girginosvm backup destination add s3-prod --kind local --path $(mktemp -d -p $GI
 girginosvm-center backup run     --destination s3-prod
 girginosvm-center backup list
 girginosvm-center restore        /var/backups/center-2026-05-18.tar.zst
+girginosvm update check
+girginosvm update apply   --backup
+girginosvm update rollback
 girginosvm doctor                                # full health bundle
 girginosvm quorum                                # witness reachability
 girginosvm run-script ovmf-refresh               # encrypted scriptvault entry
@@ -84,11 +87,12 @@ EXPECTED_FAILURES = {
     "girginosvm membership drain": (10, "(last-member)"),
     "girginosvm image pull": (2, "(mirror-missing)"),
     "girginosvm-center restore": (4, "(backup-missing)"),
+    "girginosvm update apply": (5, "(update-no-mirror)"),
+    "girginosvm update rollback": (5, "(update-none)"),
     "girginosvm doctor": (1, ""),
     "girginosvm vm migrate": (4, "(node-missing)"),
 }
 PLANNED = r"""
-girginosvm update check
 girginosvm dcim rack   add --site dc1 --row r1 --name R03 --units 47
 """
 VARIABLES = {

@@ -76,6 +76,7 @@ from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_restore import record_cluster_restore
 from tests.support.recorded_scripts import record_scripts
 from tests.support.recorded_storage_health import record_storage_health
+from tests.support.recorded_updates import record_updates
 from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
 
@@ -110,6 +111,7 @@ def record_log(engine: Engine) -> None:
         record_centers,
         record_recovery,
         record_center_backups,
+        record_updates,
         record_recovery_keys,
         record_expiry,
         record_expired_backups,

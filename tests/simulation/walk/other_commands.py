@@ -40,6 +40,7 @@ LEFT_OUT = {
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
     "it only reports the health of disks": {"storage_health"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},
+    "it changes no VM; tests/simulation/update has it": {"update"},
     "it asks each host over HTTP": {"SyncAddresses", "RepairAddresses", "CompareAddresses"},
     "it asks a mirror, and then sends RecordImage": {"PullImage"},
     "the incident replace_disk sends it": {"AcceptPool"},

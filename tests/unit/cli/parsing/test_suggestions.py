@@ -79,7 +79,7 @@ def test_command_of_another_tool_gets_suggestion(words: str, suggestion: str) ->
     ("words", "reason", "hint"),
     [
         ("vm pause web01", "pausing a VM", "vm stop VM"),
-        ("update check", "release 1 has no 'update check'", "girginosvm --help"),
+        ("module audit", "release 1 has no 'module audit'", "girginosvm --help"),
         ("quota set", "release 1 has no 'quota set'", "girginosvm --help"),
     ],
 )

@@ -17,4 +17,9 @@ def test_every_agent_request_has_one_handler() -> None:
     answered = {kind.action.name for kind in backend._handlers}
     streaming_requests = set(streams.handlers(anything, anything))
     assert answered | streaming_requests == set(REGISTRY.agent_requests)
-    assert answered & streaming_requests == {"ExportMetrics", "DownloadBackupFile", "RelayBackupFiles"}  # not JSON
+    assert answered & streaming_requests == {
+        "ExportMetrics",
+        "DownloadBackupFile",
+        "RelayBackupFiles",
+        "SendBundle",
+    }  # not JSON

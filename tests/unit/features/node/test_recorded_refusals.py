@@ -60,6 +60,7 @@ from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage_health.commands import ReportStorageHealth
 from girginosvm.features.uefi.commands import ReportUefiVariables
+from girginosvm.features.update.reports import ReportNodeUpdate
 from girginosvm.features.vm.adopted_disks import ReportAdoptedVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
@@ -84,6 +85,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportDiskChange": lambda: ReportDiskChange(vm="v", node=NODE, change=1, step="create"),
     "CommitDiskChange": lambda: CommitDiskChange(vm="v", node=NODE, change=1, is_current=True),
     "ReportLocalArchives": lambda: ReportLocalArchives(node=NODE, archives=()),
+    "ReportNodeUpdate": lambda: ReportNodeUpdate(node=NODE, request="r", result="done"),
     "BeginVmBackup": lambda: BeginVmBackup(vm="v", node=NODE, backup="b"),
     "ReportVmBackup": lambda: ReportVmBackup(vm="v", node=NODE, backup="b"),
     "ReportVmBackupDeletion": lambda: ReportVmBackupDeletion(backup="b", node=NODE),

@@ -43,6 +43,7 @@ UNNUMBERED = {
     "ReportBackupCheck",  # names its operation
     "ReportCenterBackup",  # names its backup and the state that it ends
     "ReportLocalArchives",  # is repeated until the database has it
+    "ReportNodeUpdate",  # names its check or its turn
     "ReportScan",  # names the log index of its request
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe

@@ -1238,6 +1238,7 @@ export default {
   "checked.restore": "Restore of the center",
   "checked.probes": "Probes between nodes",
   "checked.replication": "Replicated disks",
+  "checked.physical-disk": "Physical disks",
   "checked.pool": "Storage pools",
   "checked.network": "Networks",
   "checked.images": "Images",

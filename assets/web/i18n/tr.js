@@ -1238,6 +1238,7 @@ export default {
   "checked.restore": "Merkezin geri yüklenmesi",
   "checked.probes": "Düğümler arası yoklamalar",
   "checked.replication": "Kopyalanan diskler",
+  "checked.physical-disk": "Fiziksel diskler",
   "checked.pool": "Depolama havuzları",
   "checked.network": "Ağlar",
   "checked.images": "İmajlar",

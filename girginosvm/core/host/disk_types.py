@@ -92,10 +92,11 @@ class IoError(msgspec.Struct, frozen=True):
 
 class ScanOrder(msgspec.Struct, frozen=True):
     """What to examine besides the disks. ``pools`` are measured. Of ``volumes``, which are block devices or
-    directories, only the disks are looked up."""
+    directories, only the disks are looked up. ``timeout_s`` applies to each disk and each path."""
 
     pools: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
+    timeout_s: float = 10.0
 
 
 class DiskScan(msgspec.Struct, frozen=True, kw_only=True):

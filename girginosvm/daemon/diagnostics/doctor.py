@@ -32,6 +32,7 @@ from girginosvm.daemon.diagnostics.local_facts import (
     kernel_table_facts,
     shutdown_facts,
 )
+from girginosvm.daemon.diagnostics.physical_disk_facts import physical_disk_facts
 from girginosvm.daemon.diagnostics.probe_facts import fast_failover_facts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import checks, facts, requests
@@ -147,6 +148,7 @@ class Doctor:
             orphan_domains=orphan_domains,
             log_ahead_ms=status.last_entry_timestamp_ms - now_ms if status else 0,
             file_systems=filesystem_facts(self._config),
+            physical_disks=physical_disk_facts(self._context),
             certificates=certificate_facts(self._config.path("pki"), now_ms),
             center_certificate=tables.center_certificate,
             center_backup=await center_backup_facts(self._context),

@@ -10,6 +10,7 @@ from girginosvm.features.diagnostics import node_checks as node
 from girginosvm.features.diagnostics.backup_policy_checks import check_backup_policies
 from girginosvm.features.diagnostics.center_backup_checks import check_center_backup
 from girginosvm.features.diagnostics.facts import Facts
+from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.recovery_key_checks import check_recovery_key
 from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
@@ -25,6 +26,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_database,
     node.check_user_data,
     node.check_disk,
+    check_physical_disks,
     node.check_certificates,
     cluster.check_center_certificate,
     cluster.check_cluster_key,

@@ -12,7 +12,7 @@ import msgspec
 
 from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.diagnostics.responses import Quorum
+from girginosvm.features.diagnostics.responses import Quorum, State
 
 DATA_DIRECTORIES: Final = ("db", "raft", "pki", "storage", "images", "seeds", "serial")  # whose disks are checked
 
@@ -207,6 +207,14 @@ class CenterBackup(msgspec.Struct, frozen=True):
     cluster_age_hours: int
 
 
+class PhysicalDisks(msgspec.Struct, frozen=True):
+    """The last scan of the node's disks. Each problem has its state, its text and the advice."""
+
+    problems: tuple[tuple[State, Message, Message], ...]
+    good: int
+    count: int
+
+
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that was collected on one node."""
 
@@ -219,6 +227,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     journal: Journal | None = None
     database: Database | None = None
     file_systems: tuple[FileSystem, ...] = ()
+    physical_disks: PhysicalDisks | None = None
     certificates: tuple[Certificate, ...] = ()
     center_certificate: CenterCertificate | None = None
     center_backup: CenterBackup | None = None

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -20,7 +20,6 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.hypervisor.disks.block_devices import SYSFS, is_disk, layers_below
 from girginosvm.hypervisor.storage import lvm
 
-TIMEOUT_S: Final = 10.0
 T = TypeVar("T")
 
 
@@ -42,18 +41,18 @@ def read_mounts() -> list[Mount]:
     return mounts
 
 
-async def examine(path: str, mounts: list[Mount], *, is_pool: bool) -> ScannedPlace:
+async def examine(path: str, mounts: list[Mount], timeout_s: float, *, is_pool: bool) -> ScannedPlace:
     """Return what is below a path. A file system or volume group that does not answer gives an ``error``."""
     if path.startswith("/dev/") and not is_pool:
         return _summarize(_below_device(path, mounts))
     working = asyncio.ensure_future(
         _examine_lvm(path, mounts) if path.startswith("/dev/") else _in_thread(lambda: _examine_directory(path, mounts))
     )
-    await asyncio.wait([working], timeout=TIMEOUT_S)
+    await asyncio.wait([working], timeout=timeout_s)
     try:
         if working.done():
             return working.result()
-        reason = f"no answer within {TIMEOUT_S:g} s"
+        reason = f"no answer within {timeout_s:g} s"
     except HostError as error:
         reason = error.detail
     except OSError as error:

@@ -30,7 +30,7 @@ def main(words: list[str]) -> NoReturn:
 
 async def scan(order: ScanOrder, locks: Path) -> DiskScan:
     """Examine all disks and places at the same time."""
-    disks, found = await asyncio.gather(_read_disks(locks), _examine_places(order))
+    disks, found = await asyncio.gather(_read_disks(locks, order.timeout_s), _examine_places(order))
     errors: list[IoError] = []
     log_error = ""
     try:
@@ -47,17 +47,19 @@ async def scan(order: ScanOrder, locks: Path) -> DiskScan:
     )
 
 
-async def _read_disks(locks: Path) -> list[ScannedDisk]:
+async def _read_disks(locks: Path, timeout_s: float) -> list[ScannedDisk]:
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 
     async def read(disk: ScannedDisk) -> ScannedDisk:
         async with slots:
-            return await smart.read_smart(disk, locks)
+            return await smart.read_smart(disk, locks, timeout_s)
 
     return await asyncio.gather(*map(read, block_devices.list_disks()))
 
 
 async def _examine_places(order: ScanOrder) -> dict[str, ScannedPlace]:
     mounts, paths = places.read_mounts(), list(dict.fromkeys((*order.pools, *order.volumes)))
-    found = await asyncio.gather(*(places.examine(path, mounts, is_pool=path in order.pools) for path in paths))
+    found = await asyncio.gather(
+        *(places.examine(path, mounts, order.timeout_s, is_pool=path in order.pools) for path in paths)
+    )
     return dict(zip(paths, found, strict=True))

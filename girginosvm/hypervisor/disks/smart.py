@@ -16,7 +16,6 @@ from girginosvm.core.host.disk_types import ScannedDisk, SmartValues
 from girginosvm.hypervisor import process
 from girginosvm.hypervisor.disks import block_devices
 
-TIMEOUT_S: Final = 10.0
 _ASLEEP: Final = re.compile(r"Device is in .+ mode, exit")
 _UNSUPPORTED: Final = re.compile(r"Unknown USB bridge|Unable to detect device type|please try adding|requires option")
 # Makers give one number of an ATA attribute several meanings, so the name from smartctl's database decides.
@@ -27,7 +26,7 @@ _UNCORRECTED: Final = ("Reported_Uncorrect", "Uncorrectable_Error_Cnt")
 _LIFE_LEFT: Final = ("Percent_Lifetime_Remain", "Media_Wearout_Indicator", "Wear_Leveling_Count")
 
 
-async def read_smart(disk: ScannedDisk, locks: Path) -> ScannedDisk:
+async def read_smart(disk: ScannedDisk, locks: Path, timeout_s: float) -> ScannedDisk:
     """Return the disk with its SMART values, or with the reason why there are none.
 
     A smartctl that waits for a dead disk cannot be killed. It keeps a lock in ``locks``, so that no other joins it.
@@ -45,9 +44,9 @@ async def read_smart(disk: ScannedDisk, locks: Path) -> ScannedDisk:
         except BlockingIOError:
             return replace(disk, smart_gap="timeout")
         running = asyncio.ensure_future(
-            process.run(*argv, f"/dev/{disk.name}", timeout_s=TIMEOUT_S, descriptors=(lock.fileno(),))
+            process.run(*argv, f"/dev/{disk.name}", timeout_s=timeout_s, descriptors=(lock.fileno(),))
         )
-        await asyncio.wait([running], timeout=TIMEOUT_S + 1)
+        await asyncio.wait([running], timeout=timeout_s + 1)
     try:
         return parse_smartctl(disk, running.result().out) if running.done() else replace(disk, smart_gap="timeout")
     except HostError as error:

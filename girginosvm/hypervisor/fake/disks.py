@@ -25,7 +25,7 @@ _SPACE: Final = Space(capacity_bytes=100 << 30, free_bytes=90 << 30, inodes=1 <<
 
 class FakeDisks:
     """The section ``disks`` has a ``DiskScan``. A path that is not among its places is on sda, and is measured as the
-    driver ``Volumes`` does."""
+    driver ``Volumes`` does; but such a logical volume is not active."""
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
@@ -37,7 +37,8 @@ class FakeDisks:
         present = {disk.name for disk in scan.disks}
         places = {}
         for path in (*order.volumes, *order.pools):
-            place = scan.places.get(path, ScannedPlace(disks=(_SYSTEM_DISK.name,)))
+            is_inactive = path.startswith("/dev/") and path not in order.pools
+            place = scan.places.get(path, ScannedPlace(disks=() if is_inactive else (_SYSTEM_DISK.name,)))
             places[path] = replace(
                 place,
                 disks=tuple(name for name in place.disks if name in present),

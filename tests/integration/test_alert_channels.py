@@ -121,7 +121,10 @@ def test_alerts_outlive_the_leader_and_the_quorum(
     first = nodes.pop(first_name := membership(witness)["leader"])
     second = nodes["n2" if first_name == "n1" else "n1"]
     second.call("POST", CHANNELS, server.fields | {"name": "mail"})
-    assert second.call("POST", f"{CHANNELS}/mail/test", {})["sent_by"] == ["n1", "n2", "w"]
+    # The database learns a moment later who votes.
+    second.wait_until(lambda: len(second.call("POST", f"{CHANNELS}/mail/test", {})["sent_by"]) == 3, "three tests")
+    assert sorted(mail.message["Subject"].split()[3] for mail in server.mails[-3:]) == ["n1", "n2", "w"]
+    server.mails.clear()
     second.call("PATCH", "/v1/alert-rules/node-unreachable", {"delay": "0s"})
 
     (first.root / "fuse").write_text(AFTER_SENDING)
@@ -135,8 +138,8 @@ def test_alerts_outlive_the_leader_and_the_quorum(
     assert [(notice["rule"], notice["object_name"]) for notice in receiver.notices()] == [
         ("node-unreachable", first_name)
     ]
-    second.wait_until(lambda: len(server.mails) == 4, "the e-mail")
-    assert server.mails[3].message["Subject"].startswith(f"[CRITICAL] n1: node {first_name} ")
+    second.wait_until(lambda: server.mails, "the e-mail")
+    assert server.mails[0].message["Subject"].startswith(f"[CRITICAL] n1: node {first_name} ")
 
     with WebhookReceiver(tmp_path) as monitor:
         second.call(
@@ -148,9 +151,9 @@ def test_alerts_outlive_the_leader_and_the_quorum(
         (witness.root / "fuse").write_text(failpoint)
         second.stop()
         witness.wait_until(lambda: witness.killed, "the crash before the message")
-        witness.wait_until(lambda: len(receiver.notices()) == 2 and len(server.mails) == 5, "the lost quorum")
+        witness.wait_until(lambda: len(receiver.notices()) == 2 and len(server.mails) == 2, "the lost quorum")
         assert (
-            server.mails[4].message["Subject"]
+            server.mails[1].message["Subject"]
             == "[CRITICAL] n1: no quorum: node w has no leader, and cannot reach n1, n2"
         )
         assert len(monitor.calls) == 1

@@ -153,6 +153,7 @@ REASONS = {
     "self._leader_contact.age_ms": "asks the raft process for its status, and changes nothing",
     "collect_quorum": READS_DATABASE,
     "self._membership.snapshot": READS_DATABASE,
+    "membership.snapshot": READS_DATABASE,
     "self._context.host.domains.observe": "a driver method, which has failpoints",
     "context.host.leases.observe": "a driver method, which has failpoints",
     "self._host.bridges.observe": "a driver method, which has failpoints",

@@ -64,6 +64,7 @@ from girginosvm.features.vm.queries import ShowVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
+from tests.support.recorded_alert_channels import record_alert_channels
 from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_guest_probes import record_guest_probes
@@ -113,6 +114,7 @@ def record_log(engine: Engine) -> None:
         record_center_backups,
         record_updates,
         record_recovery_keys,
+        record_alert_channels,
         record_expiry,
         record_expired_backups,
         record_cluster_restore,

@@ -39,6 +39,7 @@ LEFT_OUT = {
     },
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
     "it only reports the health of disks": {"storage_health"},
+    "it only sends alerts; tests/unit/features/alert_channel has it": {"alert_channel"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},
     "it changes no VM; tests/simulation/update has it": {"update"},
     "it asks each host over HTTP": {"SyncAddresses", "RepairAddresses", "CompareAddresses"},

@@ -24,6 +24,7 @@ readonly VERIFY=(--verify --nodeps --noscripts --nomtime --nosignature)
 
 action='' json='' release='' cluster_release='' bundle_release='' package='' reference=''
 changed=() missing=()
+stage=files # what is being compared: files, bundle or cluster
 
 # --- the result ------------------------------------------------------------------------------------------------------
 
@@ -42,6 +43,7 @@ as_json() {
     cat <<END
 {
   "state": "$1",
+  "stage": "$stage",
   "message": $(quote "$2"),
   "checked_at": "$(date -u +%Y-%m-%dT%H:%M:%SZ)",
   "release": $(quote "${release%-*}"),
@@ -95,6 +97,10 @@ take_turn() {
     flock --timeout 600 8 || finish skipped "another check has not ended within 10 minutes"
     if ! flock --nonblock 9 || [ -e $UPDATE ]; then finish skipped "girginosvm is being installed or updated"; fi
     skip_while_packages_change
+    # While other nodes have their turns, releases differ, and a restart here could cost the quorum.
+    if [[ $(ask_agent /v1/update) =~ \"state\":\"(checking|installing)\" ]]; then
+        finish skipped "the cluster is being updated"
+    fi
 }
 
 skip_while_packages_change() {
@@ -157,9 +163,6 @@ find_cluster_release() {
     return 1
 }
 
-# Nodes have different releases until the last one has had its turn.
-is_cluster_updating() { [[ $(ask_agent /v1/update) =~ \"state\":\"(checking|installing)\" ]]; }
-
 # --- the repair ------------------------------------------------------------------------------------------------------
 
 repair() {
@@ -185,10 +188,11 @@ main() {
     take_turn
     [ "$action" != --sync ] || different=unrepaired
     release=$(rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm 2>&1 | sort -u | paste -sd ' ')
-    [[ $release =~ ^[0-9][^\ ]*$ ]] || {
-        files=$release release=''
-        finish unchecked "rpm does not have exactly one release of girginosvm ($files); $reinstall"
-    }
+    if [[ $release != [0-9]* || $release == *' '* ]]; then
+        local answer=$release
+        release=''
+        finish unchecked "rpm does not have exactly one release of girginosvm ($answer); $reinstall"
+    fi
     find_package || is_damaged=yes
     compare_files
 
@@ -202,16 +206,17 @@ main() {
         repair
         state=repaired tries=30 files="files of girginosvm $release were installed again: $(count_differences)"
     fi
+
+    stage=bundle
     [ -z "$is_damaged" ] || finish unchecked "the kept bundle in $KEPT is damaged; $reinstall"
     [[ -z $bundle_release || -n $package ]] ||
         finish $different "girginosvm $release is installed, but the kept bundle has $bundle_release; $reinstall"
 
+    stage=cluster
     find_cluster_release $tries ||
         finish unchecked "$files, but the cluster's release is unknown; see: girginosvm quorum"
-    if [ "$cluster_release" != "${release%-*}" ]; then
-        if is_cluster_updating; then finish skipped "the cluster is being updated"; fi
+    [ "$cluster_release" = "${release%-*}" ] ||
         finish $different "$files, but the cluster's leader has $cluster_release; see: girginosvm update status"
-    fi
     finish $state "$files"
 }
 

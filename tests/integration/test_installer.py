@@ -161,7 +161,7 @@ def test_services_are_not_started_if_libvirt_cannot_be_loaded(releases: tuple[Re
 
 
 def test_scripts_pass_shellcheck() -> None:
-    scripts = sorted((REPO / "packaging").rglob("*.sh"))
+    scripts = sorted(path for name in ("packaging", "assets/scripts") for path in (REPO / name).rglob("*.sh"))
     assert scripts
     assert installable.run(*machine.on_machine("shellcheck", "--severity=warning", *scripts)) == ""
 

@@ -116,6 +116,7 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
     assert host.rpm("-e", "girginosvm").returncode == 0
     assert host.take_calls() == [
         f"systemd-update-helper remove-system-units {UNITS} girginosvm-update.path",
+        "systemd-update-helper remove-system-units girginosvm-file-check.timer girginosvm-file-check.service",
         "semodule -X 200 -r girginosvm",
     ]
     assert settings.with_name("girginosvm.toml.rpmsave").read_text() == 'node_name = "h1"\n'
@@ -130,6 +131,8 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     ):
         text = re.sub("^Documentation=.*\n", "", source.read_text(), flags=re.MULTILINE)  # the page is not installed
         units.append(tmp_path / source.name)
-        units[-1].write_text(text.replace("/usr/bin/girginosvm", "/bin/true"))
+        units[-1].write_text(
+            re.sub(r"/usr/local/bin/\S+", "/bin/true", text).replace("/usr/bin/girginosvm", "/bin/true")
+        )
     result = subprocess.run(["systemd-analyze", "verify", *units], capture_output=True, text=True, check=False)
     assert (result.returncode, result.stderr) == (0, "")

@@ -22,6 +22,7 @@ from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
 from girginosvm.daemon.diagnostics.database_facts import read_tables
+from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
     changed_settings,
@@ -145,6 +146,7 @@ class Doctor:
             hypervisor=hypervisor,
             wrong_labels=await asyncio.to_thread(self._find_wrong_labels, tables.pool_directories),
             shutdown_units=await shutdown_facts(self._config),
+            file_check=file_check_facts(self._config, now_ms),
             orphan_domains=orphan_domains,
             log_ahead_ms=status.last_entry_timestamp_ms - now_ms if status else 0,
             file_systems=filesystem_facts(self._config),

@@ -10,6 +10,7 @@ from girginosvm.features.diagnostics import node_checks as node
 from girginosvm.features.diagnostics.backup_policy_checks import check_backup_policies
 from girginosvm.features.diagnostics.center_backup_checks import check_center_backup
 from girginosvm.features.diagnostics.facts import Facts
+from girginosvm.features.diagnostics.file_checks import check_files
 from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.recovery_key_checks import check_recovery_key
@@ -35,6 +36,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     cluster.check_clock,
     node.check_hypervisor,
     node.check_selinux,
+    check_files,
     node.check_shutdown,
     node.check_orphan_domains,
     node.check_pools,

@@ -215,6 +215,20 @@ class PhysicalDisks(msgspec.Struct, frozen=True):
     count: int
 
 
+class FileCheck(msgspec.Struct, frozen=True):
+    """The last result of worker-artifact-healthcheck.sh.
+
+    ``stage`` is where it has ended: files, bundle or cluster. After the first, changed and missing files are repaired.
+    """
+
+    stage: str
+    message: str
+    release: str = ""
+    changed: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    age_minutes: int = 0
+
+
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that was collected on one node."""
 
@@ -240,6 +254,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     hypervisor: Hypervisor | None = None
     wrong_labels: tuple[WrongLabel, ...] | None = None  # None: the host has no SELinux
     shutdown_units: ShutdownUnits | None = None  # None: the host has no systemd, or no guests
+    file_check: FileCheck | None = None  # None: it has not run yet
     orphan_domains: tuple[OrphanDomain, ...] | None = None  # the running ones first
     pools: tuple[PoolReport, ...] = ()
     replication: Replication | None = None  # None: this node has no replicated disks

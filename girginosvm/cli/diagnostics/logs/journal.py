@@ -9,8 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncGenerator
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
 
@@ -18,7 +17,7 @@ from girginosvm.cli.diagnostics.logs.catalogue import Writer
 from girginosvm.cli.diagnostics.logs.findings import Findings, Source
 from girginosvm.cli.diagnostics.logs.since import local_time
 from girginosvm.core.errors import HostError
-from girginosvm.hypervisor.process import read_lines, run
+from girginosvm.hypervisor.process import run
 
 _UNITS: Final = {
     **{f"girginosvm{name}.service": Writer.SERVICE for name in ("", "-raft", "-guard", "-guests")},
@@ -138,8 +137,5 @@ async def _read(root: str, findings: Findings, source: Source) -> None:
 
 async def _start_s(command: tuple[str, ...]) -> float | None:
     """Return the time of the oldest entry. Without any journal, journalctl succeeds and prints nothing."""
-    lines = cast("AsyncGenerator[str, None]", read_lines(*command, "--output-fields=_TRANSPORT"))
-    async with contextlib.aclosing(lines):
-        async for line in lines:
-            return _DECODER.decode(line).at_us / 1e6
-    return None
+    result = await run(*command, "--list-boots", timeout_s=_TIMEOUT_S, stall_s=_STALL_S)
+    return min((int(at_us) / 1e6 for at_us in re.findall(r'"first_entry" ?: ?(\d+)', result.out)), default=None)

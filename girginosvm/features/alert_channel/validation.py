@@ -27,6 +27,8 @@ FIELDS: Final = {
 }
 _NEEDED: Final = {"email": ("to", "sender", "host"), "webhook": ("url",), "heartbeat": ("url",)}
 _SECRETS: Final = ("password", "url", "signing_secret", "bearer_token", "proxy")
+# Fields whose options have other names.
+_SUBJECTS: Final = {"sender": "sender (--from)", "url": "url (--endpoint)", "format": "format (--payload)"}
 _MAIL_PORTS: Final = {"starttls": 587, "implicit": 465, "none": 25}
 _FORMATS_BY_DOMAIN: Final = {
     "slack.com": "slack",
@@ -99,7 +101,7 @@ def _origin(url: str) -> str:
 
 
 def _invalid(name: str, reason: Message | str) -> Invalid:
-    detail = phrase("{subject}: {reason}", subject=name, reason=reason)
+    detail = phrase("{subject}: {reason}", subject=_SUBJECTS.get(name, name), reason=reason)
     return Invalid("channel-invalid", detail, errors=(field_error(f"/{name}", reason),))
 
 

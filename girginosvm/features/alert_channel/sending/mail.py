@@ -37,7 +37,7 @@ def compose(settings: ChannelSettings, message_id: str, message: Notification) -
     # The library would decode an encoded word (RFC 2047) in a name, and that can hold a line break.
     mail["Subject"] = one_line(message.title).replace("=?", "= ?")
     mail["Date"] = datetime.fromisoformat(message.timestamp)
-    mail["Message-ID"] = f"<{message_id}@girginosvm.invalid>"
+    mail["Message-ID"] = f"<{message_id}@{settings.sender.rpartition('@')[2]}>"
     mail["Auto-Submitted"] = "auto-generated"  # RFC 3834: no answers from people who are on leave
     mail.set_content(text_of(message, _MAX_TEXT_BYTES), cte="quoted-printable")
     return mail.as_bytes()

@@ -75,7 +75,7 @@ async def test_mail_arrives_and_says_what_is_wrong(send, tmp_path: Path, tls: st
     assert (mail.recipients, mail.raw.isascii()) == (["ops@example.org", "night@example.org"], True)
     assert {name: mail.message[name] for name in ("Subject", "Message-ID", "From", "Date", "Auto-Submitted")} == {
         "Subject": "[CRITICAL] İstanbul: VM web is down",
-        "Message-ID": f"<{ID}@girginosvm.invalid>",
+        "Message-ID": f"<{ID}@example.org>",
         "From": "girginosvm <cluster@example.org>",
         "Date": "Fri, 15 Jan 2027 08:00:00 +0000",
         "Auto-Submitted": "auto-generated",

@@ -9,6 +9,7 @@ import socket
 from collections.abc import Collection
 from datetime import datetime
 from email import policy
+from email.header import Header
 from email.headerregistry import Address
 from email.message import EmailMessage
 from typing import Final
@@ -24,7 +25,7 @@ from girginosvm.features.alert_channel.wording import one_line, text_of
 _MAX_TEXT_BYTES: Final = 32 * 1024
 _MAX_REPLY_LENGTH: Final = 200
 _MAX_NAMED_RECIPIENTS: Final = 3
-_POLICY: Final = policy.SMTP.clone(cte_type="7bit")
+_POLICY: Final = policy.SMTP.clone(cte_type="7bit", refold_source="none")
 _PERMANENT: Final = 500
 _Reply = tuple[int, bytes | str]
 
@@ -34,13 +35,18 @@ def compose(settings: ChannelSettings, message_id: str, message: Notification) -
     mail = EmailMessage(_POLICY)
     mail["From"] = Address("girginosvm", addr_spec=settings.sender)
     mail["To"] = [Address(addr_spec=address) for address in settings.to]
-    # The library would decode an encoded word (RFC 2047) in a name, and that can hold a line break.
-    mail["Subject"] = one_line(message.title).replace("=?", "= ?")
+    mail.set_raw("Subject", _subject(message.title))
     mail["Date"] = datetime.fromisoformat(message.timestamp)
     mail["Message-ID"] = f"<{message_id}@{settings.sender.rpartition('@')[2]}>"
     mail["Auto-Submitted"] = "auto-generated"  # RFC 3834: no answers from people who are on leave
     mail.set_content(text_of(message, _MAX_TEXT_BYTES), cte="quoted-printable")
     return mail.as_bytes()
+
+
+def _subject(title: str) -> str:
+    """Return the value of the header. The library's own folding puts a blank before subjects of some lengths."""
+    line = one_line(title).replace("=?", "= ?")  # a name that looks like an encoded word (RFC 2047) stays text
+    return line if line.isascii() else Header(line, "utf-8", header_name="Subject").encode()
 
 
 class _Client(smtplib.SMTP):

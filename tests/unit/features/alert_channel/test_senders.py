@@ -15,11 +15,12 @@ import pytest
 from girginosvm.core.clock import SystemClock
 from girginosvm.features.alert_channel import plan
 from girginosvm.features.alert_channel.deliveries import Attempt
-from girginosvm.features.alert_channel.notification import Notification
+from girginosvm.features.alert_channel.notification import Cluster, Notification
 from girginosvm.features.alert_channel.sending import connection
+from girginosvm.features.alert_channel.sending.mail import compose
 from girginosvm.features.alert_channel.sending.sender import Sender
-from tests.support.alert_channels import EMAIL, WEBHOOK, add_channel, start_alerts
-from tests.support.alert_receivers import MailServer, Proxy, WebhookReceiver, server_tls
+from tests.support.alert_channels import EMAIL, WEBHOOK, add_channel, open_channel, start_alerts
+from tests.support.alert_receivers import Mail, MailServer, Proxy, WebhookReceiver, server_tls
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.ports import free_port
@@ -84,6 +85,15 @@ async def test_mail_arrives_and_says_what_is_wrong(send, tmp_path: Path, tls: st
         "CRITICAL: VM web is down\n  Since: 2027-01-15 08:00:00 UTC\n  What to do: girginosvm vm show web\n\n"
         "All active alerts: girginosvm alert list\n"
     )
+
+
+@pytest.mark.parametrize("word", ["node", "düğüm"])
+def test_subject_of_any_length_arrives_unchanged(word: str) -> None:
+    settings, cluster = open_channel(**EMAIL).settings, Cluster(id="", label="", url="")
+    for length in range(1, 250):
+        title = (f"{word} " * 50)[:length].strip()
+        message = Notification(type="test", timestamp="2027-01-15T08:00:00.000Z", cluster=cluster, title=title)
+        assert Mail([], compose(settings, ID, message), 0).message["Subject"] == title
 
 
 async def test_text_of_an_alert_adds_no_header(send, server: MailServer) -> None:

@@ -4,8 +4,9 @@
 %global program /usr/libexec/girginosvm
 # These are restarted by an upgrade and stopped by a removal. girginosvm-guests.service is not: that would end all VMs.
 %global units girginosvm-guard.service girginosvm-raft.service girginosvm.service
-# The socket starts, restarts and stops with girginosvm.service.
+# The sockets start, restart and stop with girginosvm.service.
 %global worker_units girginosvm-worker.socket girginosvm-worker@.service girginosvm_workers.slice
+%global disk_units girginosvm-disks.socket girginosvm-disks@.service
 # girginosvm.service starts the first, and the first the second. The package never restarts that: it installs the package.
 %global update_units girginosvm-update.path girginosvm-update.service
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
@@ -53,6 +54,8 @@ Recommends:     restic
 Recommends:     rclone
 Recommends:     fuse3
 Recommends:     libguestfs
+# For SMART in `storage health`.
+Recommends:     smartmontools
 Suggests:       firewalld
 
 %description
@@ -69,7 +72,7 @@ ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm
 ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-center
 
 cd %{gvm_files}
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{update_units} girginosvm-guests.service
+install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{disk_units} %{update_units} girginosvm-guests.service
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
 install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
 install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
@@ -115,6 +118,8 @@ fi
 %{program}
 /usr/bin/girginosvm
 /usr/bin/girginosvm-center
+/usr/lib/systemd/system/girginosvm-disks.socket
+/usr/lib/systemd/system/girginosvm-disks@.service
 /usr/lib/systemd/system/girginosvm-guard.service
 /usr/lib/systemd/system/girginosvm-guests.service
 /usr/lib/systemd/system/girginosvm-raft.service

@@ -158,6 +158,9 @@ def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
     record = read_page(switch, address, "record")
     report = node.run("girginosvm", "doctor", check=False)  # warns that there is no KVM
     assert report.returncode == 1, report.stdout
+    health = node.run("girginosvm", "storage", "health", "--format", "json", check=False).stdout
+    assert ('"kind": "database"' in health, "scan-failed" in health, "unreachable" in health) == (True, False, False)
+    assert int(node.run("systemctl", "show", "-P", "NAccepted", "girginosvm-disks.socket").stdout) >= 2
     assert "revert: ok" in center.run("girginosvm", "selftest", "--host", timeout=300).stdout
     check_backups(center, "web")
 

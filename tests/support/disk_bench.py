@@ -58,9 +58,14 @@ class DiskNode(ReconcilerHarness):
         self.context.settings.path("db").mkdir(parents=True, exist_ok=True)
         self.reconciler = StorageHealthReconciler(self.context)
 
+    def pass_time(self, duration_ms: int) -> None:
+        """Move all clocks of the node."""
+        self.engine.ahead_ms += duration_ms
+        self.engine.now_ms += duration_ms
+
     async def check(self) -> StorageHealth:
         """Run `storage health` a second later, and then a round of the reconciler."""
-        self.engine.now_ms += 1000
+        self.pass_time(1000)
         health = await show_health(self.context, ShowStorageHealth(), ADMIN)
         await run_round(self.reconciler)
         return health

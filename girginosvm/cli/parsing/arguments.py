@@ -27,6 +27,8 @@ def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argp
         raise SystemExit(0)
     parser = build_parser(command, prog, formatter, only_options=True)
     words, after_dashes = _split_at_double_dash(words)
+    # An option that is a part of the command's name may stand anywhere, too.
+    words = [word for word in words if not (word.startswith("--") and word in command["name"].split())]
     options, other_words = parser.parse_known_args(_join_dashed_values(words, parser))
     unknown_option = next((word for word in other_words if word.startswith("-") and word != "-"), "")
     values = {name: value for name, value in vars(options).items() if not name.startswith("_") and value is not None}

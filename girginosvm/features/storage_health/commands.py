@@ -10,7 +10,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.node import service as nodes
-from girginosvm.features.storage_health.findings import describe, title_of
+from girginosvm.features.storage_health.findings import describe, rule_of, title_of
 from girginosvm.features.storage_health.records import StoragePart, reported_parts
 from girginosvm.state.tx import Tx
 
@@ -59,7 +59,8 @@ class ReportStorageHealth(Command, frozen=True, kw_only=True):
 
     def _write_event(self, tx: Tx, name: str, old: StoragePart | None, new: StoragePart | None) -> None:
         if new and new.state in _BAD:
-            if old is None or old.findings != new.findings:
+            added = set(new.findings.split()) - set(old.findings.split() if old else ())
+            if any(rule_of(code).state in _BAD for code in added):
                 text = event_text("storage.problem", name=name, why=[describe(new)])
                 tx.event("storage.problem", "node", self.node, text)
         elif old and old.state in _BAD:

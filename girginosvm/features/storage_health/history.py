@@ -48,11 +48,14 @@ def remember(history: History, scan: DiskScan, layout: Layout, now_ms: int) -> H
     """Add a scan. A disk that has vanished is missed as long as a path that depended on it is not whole again."""
     broken = _broken_paths(scan, layout)
     away = {pool.path for pool in layout.pools if pool.is_away}  # what is at their paths is not the pool
+    present = {disk.key for disk in scan.disks}
+    # A broken path may no longer show its disks, so they keep it, unless a disk that has vanished explains it.
+    kept = broken.difference(*(known.paths for key, known in history.disks.items() if key not in present))
     disks = {}
     for disk in scan.disks:
         known = history.disks.get(disk.key) or KnownDisk(disk=disk)
         paths = {path for path, place in scan.places.items() if disk.name in place.disks} - away
-        known = replace(known, disk=disk, paths=tuple(sorted(paths | broken.intersection(known.paths))))
+        known = replace(known, disk=disk, paths=tuple(sorted(paths | kept.intersection(known.paths))))
         if disk.smart:
             known = replace(known, smart=disk.smart, smart_at_ms=now_ms)
         elif known.smart:  # smartctl has given the whole name

@@ -62,13 +62,14 @@ def parse_smartctl(disk: ScannedDisk, output: str) -> ScannedDisk:
     # The kernel has only 16 characters of an ATA disk's model.
     disk = replace(disk, model=str(report.get("model_name") or disk.model))
     values = _read_values(report)
-    if values.passed is not None or _get(report, "ata_smart_attributes", "table"):
+    is_off = False in (_get(report, "smart_support", "available"), _get(report, "smart_support", "enabled"))
+    # The volume of a RAID controller has no SMART and still passes, whatever its disks do.
+    if values.passed is False or (values.passed and not is_off) or _get(report, "ata_smart_attributes", "table"):
         return replace(disk, smart=values)
     said = "; ".join(str(_get(entry, "string")) for entry in _get(report, "smartctl", "messages") or ())
     if _ASLEEP.search(said):
         return replace(disk, smart_gap="asleep")
-    support = (_get(report, "smart_support", "available"), _get(report, "smart_support", "enabled"))
-    is_unsupported = False in support or _UNSUPPORTED.search(said)
+    is_unsupported = is_off or _UNSUPPORTED.search(said)
     return replace(disk, smart_gap="unsupported" if is_unsupported else "unreadable", smart_error=said[:200])
 
 

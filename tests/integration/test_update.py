@@ -239,3 +239,18 @@ def test_witness_is_updated_and_an_observer_that_returns_after_the_level_was_rai
     restart_as(late, NEXT_RELEASE)
     first.wait_for("/v1/update", lambda reply: node_states(reply)["n4"] == "done")
     assert late.call("GET", "/v1/update?fresh=1")["level"] == LEVEL
+
+
+@pytest.mark.soak
+def test_center_that_is_restored_from_the_backup_before_an_update_does_not_continue_it(
+    start_node: StartNode, publisher: Publisher
+) -> None:
+    node = start_node("n1").ready()
+    install({"n1": node}, publisher)
+    hold_at_restart(node, holds=False)
+    node.call("PUT", "/v1/update/mirror", {"url": "https://mirror.example.test"})
+    run(node, "apply", "--file", publisher.bundle(RELEASE))
+    archive = node.root / "var/backups" / node.call("GET", "/v1/update")["backup"]
+    node.call("POST", "/v1/backups/restore", {"file": str(archive), "confirm": True})
+    status = node.wait_for("/v1/update", lambda reply: reply.get("state") == "none")
+    assert (status["level_held"], status["mirror"]) == (False, "https://mirror.example.test")

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
-from girginosvm.core.errors import HostError, Problem, SafetyCheckFailed
+from girginosvm.core.errors import HostError, Problem, Unavailable
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.service import unreachable_nodes
@@ -20,7 +20,7 @@ _MAX_NODES_TRIED: Final = 3
 _POLL_S: Final = 1.0
 _ATTEMPTS: Final = 3
 _RETRY_S: Final = 5.0
-_PATIENCE_S: Final = 600.0  # for the nodes ahead, whose agents may not be running
+_PATIENCE_MS: Final = 600_000  # for nodes that are unreachable, and for those ahead, whose agents may not be running
 
 
 def choose_sources(
@@ -42,38 +42,39 @@ def choose_sources(
 
 
 async def fetch_bundle(context: NodeContext, update: Update) -> None:
-    """Return when this node has the verified bundle. Raises why the last source has not given it."""
-    bundle = await bundles.find(context, update.sha256)
-    for attempts_left in reversed(range(_ATTEMPTS)):
-        problem: Problem = HostError("release-missing", phrase("no reachable node has the bundle"))
-        for source in [] if bundle else await _wait_for_sources(context, update):
+    """Return when this node has the verified bundle. Raises why the last source has not given it.
+
+    It waits for nodes that are unreachable, since one that is rebooting may have the only copy.
+    """
+    if await bundles.find(context, update.sha256):
+        return
+    began_ms, failures = context.clock.monotonic_ms(), 0
+    while True:
+        is_patient = context.clock.monotonic_ms() - began_ms < _PATIENCE_MS
+        sources = choose_sources(context.node, update, await context.read(_reachable_rows), is_patient=is_patient)
+        problem: Problem | None = None
+        for source in sources or ():
             try:
                 chunks = _read(context, update, source)
-                bundle = await bundles.receive(context, chunks, sha256=update.sha256, max_bytes=update.size_bytes)
-                break
-            except Problem as error:  # as a HostError, so that it is not taken for a cluster without a quorum
-                is_final = isinstance(error, SafetyCheckFailed | HostError)
-                problem = error if is_final else HostError(error.code, error.reported_message or error.detail)
-        if bundle is not None:
-            break
-        if not attempts_left or isinstance(problem, SafetyCheckFailed):
+                await bundles.receive(context, chunks, sha256=update.sha256, max_bytes=update.size_bytes)
+            except Unavailable:
+                continue
+            except Problem as error:
+                problem = error
+            else:
+                return
+        failures += problem is not None
+        if problem is not None and (failures == _ATTEMPTS or not isinstance(problem, HostError)):
             raise problem
-        await asyncio.sleep(_RETRY_S)
+        if not is_patient:
+            raise problem or HostError("release-missing", phrase("no reachable node has the bundle"))
+        await asyncio.sleep(_RETRY_S if sources else _POLL_S)
 
 
 def _read(context: NodeContext, update: Update, source: str) -> AsyncGenerator[bytes, None]:
     return mirror.download(update.url) if source == MIRROR else bundles.from_node(context, source, update.sha256)
 
 
-async def _wait_for_sources(context: NodeContext, update: Update) -> list[str]:
-    def load(reader: Reader) -> list[NodeUpdate]:
-        away = unreachable_nodes(reader) - {context.node}
-        return [row for row in node_updates(reader) if row.node not in away]
-
-    waited_s = 0.0
-    while True:
-        sources = choose_sources(context.node, update, await context.read(load), is_patient=waited_s < _PATIENCE_S)
-        if sources is not None:
-            return sources
-        await asyncio.sleep(_POLL_S)
-        waited_s += _POLL_S
+def _reachable_rows(reader: Reader) -> list[NodeUpdate]:
+    away = unreachable_nodes(reader)
+    return [row for row in node_updates(reader) if row.node not in away]

@@ -10,8 +10,9 @@ import asyncio
 import contextlib
 from typing import Final, Literal
 
+from girginosvm import __version__
 from girginosvm.core.errors import Conflict, HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
-from girginosvm.core.host.release_types import ReleaseAction, ReleaseRequest, ReleaseResult
+from girginosvm.core.host.release_types import ReleaseAction, ReleaseRequest, ReleaseResult, is_newer
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
@@ -100,7 +101,7 @@ class _Part:
         context, update = self._context, self._update
         while (last := await context.releases.result(self._turn_id)) and last.state == "running":  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)  # a turn that the leader has given up
-        if await self._installed() == self._goal:
+        if await self._has_goal():
             return "done"
         if not self._row.is_rollback:
             await self._show("copy")
@@ -121,7 +122,7 @@ class _Part:
 
     async def _take_turn(self) -> Literal["done"]:
         if await self._context.releases.result(self._turn_id) is None:
-            if await self._installed() == self._goal:
+            if await self._has_goal():
                 return "done"
             await self._prepare_restart()
             await self._request(self._turn_id, "rollback" if self._row.is_rollback else "install")
@@ -197,7 +198,12 @@ class _Part:
 
     async def _installed(self) -> str:
         installed = await self._context.releases.installed()
-        return installed.version if installed else ""
+        return installed.version if installed else __version__
+
+    async def _has_goal(self) -> bool:
+        """A node that has joined during the update may even have a newer release."""
+        installed = await self._installed()
+        return installed == self._goal or (not self._row.is_rollback and is_newer(installed, self._goal))
 
     async def _show(self, step: str) -> None:
         if step != self._step:

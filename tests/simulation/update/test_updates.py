@@ -1,0 +1,248 @@
+"""Updates in virtual time: kills at every step, nodes that fail or stay away, and users who change their mind."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.features.update import bundles
+from girginosvm.features.update.commands import AbandonUpdate, ConfirmUpdate, ResumeUpdate, RollBackUpdate
+from tests.simulation.update import updating_cluster
+from tests.support.releases import Publisher
+from tests.support.update_records import NEW, OLD
+
+FOR_EVER_S = 10**9
+
+
+@pytest.fixture(scope="module")
+def simulate(tmp_path_factory):
+    publisher = Publisher(tmp_path_factory.mktemp("publisher"))
+    return partial(updating_cluster.simulate, releases={version: publisher.bundle(version) for version in (OLD, NEW)})
+
+
+def set_host(node, **values):
+    with node.state.edit("releases") as section:
+        section.update(values)
+
+
+def states(cluster):
+    return [node.state for node in cluster.status.nodes]
+
+
+def at_step(cluster, number, action):
+    """Call ``action`` with the node that takes the step with this number, counted from now."""
+    end = len(cluster.steps) + number
+    cluster.on_step = lambda node: len(cluster.steps) == end and action(node)
+
+
+async def update_and_roll_back(cluster):
+    await cluster.apply()
+    await cluster.reach("installed")
+    assert set(await cluster.installed()) == {NEW}
+    cluster.run(RollBackUpdate())
+    await cluster.reach("rolled-back")
+    assert set(await cluster.installed()) == {OLD}
+    assert {node.restarts for node in cluster.nodes} == {2}
+    return len(cluster.steps)
+
+
+@pytest.mark.parametrize(("voters", "observers"), [(1, 0), (2, 0), (3, 1), (5, 2)])
+def test_each_node_restarts_once_for_the_update_and_once_for_the_rollback(simulate, voters, observers):
+    simulate(update_and_roll_back, voters=voters, observers=observers)
+
+
+def test_observers_come_first_and_the_leader_last(simulate):
+    async def scenario(cluster):
+        await cluster.apply()
+        await cluster.reach("installed")
+        assert cluster.turns == ["n4", "n5", "n2", "n3", "n1"]
+
+    simulate(scenario, observers=2)
+
+
+FAULTS = {
+    "leader": lambda cluster, node: (cluster.leader or node).stop(3),
+    "node": lambda cluster, node: node.stop(1),
+    "power": lambda cluster, node: node.stop(40, power_off=True),
+    "all": lambda cluster, node: [each.stop(30, power_off=True) for each in cluster.nodes],
+}
+
+
+@pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_update_and_rollback_continue_after_a_fault_at_any_step(simulate, fault, stride):
+    async def scenario(number, cluster):
+        cluster.has_faults = True
+        at_step(cluster, number, partial(FAULTS[fault], cluster))
+        await update_and_roll_back(cluster)
+
+    for number in range(1 + list(FAULTS).index(fault) % stride, simulate(update_and_roll_back), stride):
+        simulate(partial(scenario, number))
+
+
+@pytest.mark.parametrize("stride", [9, pytest.param(1, marks=pytest.mark.soak)])
+def test_rollback_at_any_step_of_an_update_leaves_all_nodes_with_the_old_release(simulate, stride):
+    async def count(cluster):
+        await cluster.apply()
+        await cluster.reach("installed")
+        return len(cluster.steps)
+
+    async def scenario(number, cluster):
+        at_step(cluster, number, lambda _: cluster.run(RollBackUpdate()))
+        await cluster.apply()
+        await cluster.reach("rolled-back")
+        await cluster.run_for(20)
+        assert set(await cluster.installed()) == {OLD}
+
+    for number in range(1, simulate(count), stride):
+        simulate(partial(scenario, number))
+
+
+def test_unhealthy_node_returns_and_stops_the_update_until_it_is_resumed(simulate):
+    async def scenario(cluster):
+        set_host(cluster.nodes[2], unhealthy="libvirt does not answer")
+        await cluster.apply()
+        await cluster.reach("stopped")
+        await cluster.run_for(60)
+        assert (await cluster.installed(), cluster.status.code) == ([OLD, NEW, OLD], "update-returned")
+        assert cluster.status.why.startswith("node n3: ")
+        set_host(cluster.nodes[2], unhealthy="")
+        first_backup = cluster.status.backup
+        cluster.run(ResumeUpdate())
+        await cluster.reach("installed")
+        assert (await cluster.installed(), cluster.nodes[1].restarts) == ([NEW] * 3, 1)
+        assert cluster.status.backup != first_backup
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("code", ["update-check-failed", "update-unhealthy", "update-backup-failed"])
+def test_no_node_is_changed_if_a_check_or_the_backup_fails(simulate, code):
+    async def scenario(cluster):
+        last = cluster.nodes[-1]
+        set_host(last, check_fails="an unknown setting" * (code == "update-check-failed"))
+        last.findings = [phrase("{text}", text="the disk is full")] * (code == "update-unhealthy")
+        cluster.backup_problem = "the disk is full" * (code == "update-backup-failed")
+        await cluster.apply()
+        await cluster.reach("stopped")
+        await cluster.run_for(30)
+        assert (cluster.turns, cluster.status.code) == ([], code)
+        cluster.run(AbandonUpdate())
+        await cluster.run_for(5)
+        assert not cluster.status.level_held
+        assert [path for node in cluster.nodes for path in bundles.directory(node.settings).iterdir()] == []
+
+    simulate(scenario)
+
+
+def test_each_node_refuses_a_bundle_that_another_node_has_changed(simulate):
+    async def scenario(cluster):
+        late = cluster.nodes[3]
+        late.stop(100)
+        await cluster.run_for(10)
+        await cluster.apply()
+        await cluster.reach("installed")
+        for node in cluster.voters:
+            (path,) = bundles.directory(node.settings).iterdir()
+            path.write_bytes(path.read_bytes().replace(b"package\n", b"pAckage\n"))
+        await cluster.wait_until(lambda: cluster.status.code)
+        assert (cluster.status.code, late.restarts) == ("release-changed", 0)
+        assert list(bundles.directory(late.settings).iterdir()) == []
+
+    simulate(scenario, observers=1)
+
+
+def test_findings_of_doctor_can_be_overridden(simulate):
+    async def scenario(cluster):
+        cluster.nodes[1].findings = [phrase("{text}", text="a fault that the release corrects")]
+        await cluster.apply()
+        await cluster.reach("stopped")
+        cluster.run(ResumeUpdate(force=True))
+        await cluster.reach("installed")
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_unreachable_observer_is_updated_when_it_returns(simulate, is_confirmed):
+    async def scenario(cluster):
+        late = cluster.nodes[3]
+        late.stop(200, power_off=True)
+        await cluster.run_for(10)
+        await cluster.apply()
+        await cluster.reach("installed")
+        assert states(cluster) == ["done", "done", "done", "pending"]
+        if is_confirmed:
+            cluster.run(ConfirmUpdate())
+        await cluster.wait_until(lambda: states(cluster) == ["done"] * 4)
+        assert await cluster.installed() == [NEW] * 4
+
+    simulate(scenario, observers=1)
+
+
+def test_no_voter_restarts_while_another_is_away(simulate):
+    async def scenario(cluster):
+        await cluster.apply()
+        await cluster.wait_until(lambda: states(cluster)[1] == "turn")
+        cluster.on_step = lambda node: states(cluster)[1] == "done" and cluster.nodes[1].stop(100)
+        await cluster.run_for(60)
+        assert (cluster.turns, "would cost the quorum" in cluster.status.why) == (["n2"], True)
+        cluster.on_step = lambda node: None
+        await cluster.reach("installed")
+
+    simulate(scenario)
+
+
+def test_update_stops_for_a_node_that_is_off_in_its_turn_and_continues_when_that_has_ended(simulate):
+    async def scenario(cluster):
+        cluster.has_faults = True
+        await cluster.apply()
+        await cluster.wait_until(lambda: cluster.turns)
+        cluster.nodes[1].stop(1400, power_off=True)
+        await cluster.wait_until(lambda: cluster.status.code == "update-node-silent", 1300, tick_s=20)
+        await cluster.run_for(150, tick_s=20)
+        await cluster.reach("installed")
+
+    simulate(scenario)
+
+
+def test_node_that_returns_after_its_turn_was_given_up_does_not_restart(simulate):
+    async def scenario(cluster):
+        cluster.on_step = lambda node: states(cluster)[3] == "turn" and cluster.nodes[3].stop(1300 - cluster.now_s)
+        await cluster.apply()
+        await cluster.wait_until(lambda: states(cluster)[3] == "turn")
+        await cluster.wait_until(lambda: cluster.status.code == "update-turn-missed", 1400, tick_s=20)
+        assert cluster.turns == []
+
+    simulate(scenario, observers=1)
+
+
+def test_node_that_joins_is_updated_and_one_that_is_removed_in_its_turn_is_not_waited_for(simulate):
+    async def scenario(cluster):
+        await cluster.apply()
+        await cluster.wait_until(lambda: cluster.turns)
+        lost = cluster.nodes[3]
+        lost.stop(FOR_EVER_S, power_off=True)
+        cluster.add_node()
+        await cluster.run_for(10)
+        cluster.run(RemoveMember(member=lost.id, lost=True))
+        cluster.nodes.remove(lost)
+        await cluster.reach("installed")
+        assert (cluster.turns, await cluster.installed()) == (["n4", "n5", "n2", "n3", "n1"], [NEW] * 4)
+
+    simulate(scenario, observers=1)
+
+
+def test_hold_of_the_level_ends_after_a_day(simulate):
+    async def scenario(cluster):
+        await cluster.apply()
+        await cluster.reach("installed")
+        await cluster.run_for(23 * 3600, tick_s=3600)
+        assert cluster.status.level_held
+        await cluster.run_for(3600 + 120, tick_s=120)
+        assert (cluster.status.state, cluster.status.level_held) == ("confirmed", False)
+
+    simulate(scenario, voters=1)

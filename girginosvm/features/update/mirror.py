@@ -27,7 +27,8 @@ def normalize_url(text: str) -> str:
     with contextlib.suppress(Invalid, ValueError):
         if mirror_client.is_url(url) and urlsplit(mirror_client.validate_source(url)).port != 0:
             return url
-    detail = phrase("{url} is not an http(s) URL without user name, password and query", url=redact_url(text))
+    shown = redact_url(text).partition("?")[0]
+    detail = phrase("{url} is not an http(s) URL without user name, password and query", url=shown)
     raise Invalid("source-invalid", detail, errors=(field_error("/url", detail),))
 
 

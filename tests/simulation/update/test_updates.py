@@ -71,7 +71,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_update_and_rollback_continue_after_a_fault_at_any_step(simulate, fault, stride):
     async def scenario(number, cluster):

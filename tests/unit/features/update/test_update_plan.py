@@ -98,7 +98,7 @@ def test_turns_keep_their_invariants_while_nodes_come_and_go_and_all_are_updated
         for node in group:
             present = sum(nodes[voter].is_reachable and voter != node.id for voter in voters)
             assert node in waiting
-            assert not (node.busy_vm or facts.unprotected_vm or node.partners & set(step.nodes))
+            assert (node.busy_vm, facts.unprotected_vm, node.partners & set(step.nodes)) == ("", "", set())
             if node.is_voter:
                 assert 2 * present > len(voters) or present + 1 == len(voters) < 3
                 assert (len(group), [other for other in waiting if not other.is_voter]) == (1, [])

@@ -74,6 +74,8 @@ ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-cente
 cd %{gvm_files}
 install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{disk_units} %{update_units} girginosvm-guests.service
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
+install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system girginosvm-file-check.service girginosvm-file-check.timer
+install -D -m 0755 -t %{buildroot}/usr/local/bin error-correlate.sh worker-artifact-healthcheck.sh
 install -D -m 0644 girginosvm.firewalld.xml %{buildroot}/usr/lib/firewalld/services/girginosvm.xml
 install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/zones firewalld/zones/*
 install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/policies firewalld/policies/*
@@ -105,6 +107,7 @@ if command -v firewall-cmd >/dev/null; then firewall-cmd --quiet --reload || :; 
 %preun
 if [ $1 -eq 0 ]; then
     %{systemd_helper} remove-system-units %{units} girginosvm-update.path || :
+    %{systemd_helper} remove-system-units girginosvm-file-check.timer girginosvm-file-check.service || :
 fi
 
 %postun
@@ -118,6 +121,10 @@ fi
 %{program}
 /usr/bin/girginosvm
 /usr/bin/girginosvm-center
+/usr/local/bin/error-correlate.sh
+/usr/local/bin/worker-artifact-healthcheck.sh
+/usr/lib/systemd/system/girginosvm-file-check.service
+/usr/lib/systemd/system/girginosvm-file-check.timer
 /usr/lib/systemd/system/girginosvm-disks.socket
 /usr/lib/systemd/system/girginosvm-disks@.service
 /usr/lib/systemd/system/girginosvm-guard.service

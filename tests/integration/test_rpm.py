@@ -127,7 +127,9 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     units = []
     for source in sorted(
-        file for kind in ("service", "socket", "slice", "path") for file in REPO.glob(f"packaging/rpm/*.{kind}")
+        file
+        for kind in ("service", "socket", "slice", "path", "timer")
+        for file in REPO.glob(f"packaging/rpm/*.{kind}")
     ):
         text = re.sub("^Documentation=.*\n", "", source.read_text(), flags=re.MULTILINE)  # the page is not installed
         units.append(tmp_path / source.name)

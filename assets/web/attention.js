@@ -15,7 +15,7 @@ import { statusKind, statusText } from "./components/status.js";
 import { bytes, duration, errorText, language, mebibytes, number, t } from "./i18n.js";
 import { replicaNeedsAttention, replicasOf, replicaState, replicaText, takeoverText } from "./replica_state.js";
 import { to } from "./router.js";
-import { rowsOf, stream } from "./store.js";
+import { loadState, rowsOf, stream } from "./store.js";
 
 const RECENT_FAILURE_MS = 3_600_000;
 const MAX_SEPARATE_VMS = 3;
@@ -244,6 +244,32 @@ function operationItem(operation, operations, listedVms) {
   };
 }
 
+/**
+ * The alerts that have not ended: {count, kind, rules}. `count` is a text, empty without alerts. `kind` is the shape of
+ * the worst one that nobody has acknowledged or silenced, or empty.
+ */
+export function alertSummary() {
+  const alerts = [...rowsOf("alerts").values()];
+  const open = alerts.filter((alert) => alert.state === "active");
+  return {
+    count: alerts.length ? number(alerts.length) + (loadState("alerts").hasOlder ? "+" : "") : "",
+    kind: open.some((alert) => alert.severity === "critical") ? "fault" : open.length ? "attn" : "",
+    rules: [...new Set(alerts.map((alert) => alert.rule))],
+  };
+}
+
+function alertItem() {
+  const { count, kind, rules } = alertSummary();
+  if (!count) return null;
+  return {
+    kind: kind || "unknown",
+    title: t(count === "1" ? "need.alerts.one" : "need.alerts", { n: count }),
+    why: [rules.join(", "), !kind && t("need.alerts.handled")].filter(Boolean).join(" · "),
+    text: t("need.show"),
+    address: to("alerts"),
+  };
+}
+
 /** All items, the worst first: {kind, title, why, text, address}. `halted`: why this node accepts no commands. */
 export function attentionItems(halted = "") {
   const vms = [...rowsOf("vms").values()];
@@ -261,6 +287,7 @@ export function attentionItems(halted = "") {
     ...[...rowsOf("images").values()].map(imageItem),
     ...[...rowsOf("networks").values()].map(networkItem),
     ...operations.map((operation) => operationItem(operation, operations, new Set(bad.map((vm) => vm.id)))),
+    alertItem(),
     foreign > 0 && {
       kind: "unknown",
       title: t(foreign === 1 ? "need.foreign.one" : "need.foreign", { n: number(foreign) }),

@@ -116,7 +116,7 @@ const encodeHeader = (text) => (/^[\x20-\x7e]*$/.test(text) ? text : encodeURICo
 export const hasNoIdempotencyKey = (path) =>
   /^\/v1\/(auth\/|admin\/|witness$|selftest$|cluster\/recover$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
   /^\/v1\/(backup-keys\/show|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
-  /^\/v1\/vms\/[^/]+\/console$/.test(path);
+  /^\/v1\/(vms\/[^/]+\/console|alert-channels\/[^/]+\/test)$/.test(path);
 
 /** Send a command. Sent twice with the same `key`, it runs once. `why` is stored in the event log. */
 export async function send(method, path, body = {}, key = newKey(), why = "") {

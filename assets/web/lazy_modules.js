@@ -9,8 +9,8 @@ const modules = new Map();
 let firstVersion = "";
 let preloadTimer = 0;
 
-// The modules of another release may not fit those that are loaded already.
-const isUpgraded = () => stream.version !== "" && stream.version !== firstVersion;
+/** Whether the node has got another release since the panel was loaded. Its modules may not fit the loaded ones. */
+export const isUpgraded = () => stream.version !== "" && stream.version !== firstVersion;
 
 /**
  * The module at `path`, from the root of the panel: {exports, load()}. `exports` is null until `load()` has resolved

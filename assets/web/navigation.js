@@ -5,6 +5,7 @@ import { to } from "./router.js";
 // `key`: opens the page after "g"; `narrow`: also in the bar of a narrow window; `gap`: begins a group.
 const ENTRIES = {
   overview: { icon: "overview", key: "v", narrow: true },
+  alerts: { icon: "alerts", key: "a" },
   machines: { icon: "machines", key: "m", narrow: true },
   nodes: { icon: "nodes", key: "n", narrow: true },
   cluster: { icon: "cluster", key: "c" },
@@ -15,7 +16,8 @@ const ENTRIES = {
   backups: { icon: "backups", key: "b" },
   operations: { icon: "operations", key: "o", gap: true, narrow: true },
   events: { icon: "events", key: "e" },
-  settings: { icon: "settings", key: "t", gap: true },
+  updates: { icon: "updates", key: "u", gap: true },
+  settings: { icon: "settings", key: "t" },
 };
 
 /** All entries, in the current language: {id, name, address, icon, key, narrow, gap}. */

@@ -36,6 +36,13 @@ const ADMIN_ACTIONS = [
   "backup.delete",
   "backup.download",
   "backup.restore",
+  "alert.configure",
+  "channel.read",
+  "channel.change",
+  "channel.test",
+  "channel.delete",
+  "update.apply",
+  "update.configure",
 ];
 // Forms, and the permission to send each.
 const FORM_PERMISSIONS = {

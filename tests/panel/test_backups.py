@@ -102,7 +102,7 @@ def test_vm_is_backed_up_and_restored(open_panel: Any, node: BackupNode) -> None
     vm = node.create_vm("shop")
     node.write(vm, "the first order")
     page = open_panel(f"#/machines/{vm}/backups", "operator")
-    line = page.locator(".backup-line")
+    line = page.locator(".entry-line")
     press(page, "Back up…")
     expect(page.locator("dialog pre").first).to_have_text("girginosvm vm backup run shop --destination nas")
     submit(page)
@@ -212,7 +212,7 @@ def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) ->
 
 def test_destination_is_added_changed_and_removed(open_panel: Any, node: BackupNode, tmp_path: Path) -> None:
     page = open_panel("#/backups/destinations")
-    expect(page.locator(".backup-line")).to_contain_text(MARKUP)
+    expect(page.locator(".entry-line")).to_contain_text(MARKUP)
     press(page, "Add destination")
     page.get_by_role("menuitem", name="Directory…").click()
     page.fill("dialog [name=name]", "second")
@@ -222,7 +222,7 @@ def test_destination_is_added_changed_and_removed(open_panel: Any, node: BackupN
     submit(page, path=str(tmp_path))
     expect_toast(page, "All nodes can use second.")
 
-    line = page.locator(".backup-line", has_text=str(tmp_path))
+    line = page.locator(".entry-line", has_text=str(tmp_path))
     choose(line, "Edit…")
     submit(page, name="other")
     press(line, "Test… other")
@@ -266,7 +266,7 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     press(page, "Create policy…")
     page.get_by_label("All VMs").uncheck()
     submit(page, name="nightly", vms="web", projects="shop", keep_weekly="")
-    line = page.locator(".backup-line")
+    line = page.locator(".entry-line")
     expect(line).to_contain_text("VMs selected now: 1")
     created = node.call("GET", "/v1/backup-policies/nightly")
     assert (created["keep_daily"], created["keep_weekly"], created["center"]) == (7, 0, True)
@@ -292,7 +292,7 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
 
 def test_banner_stays_until_the_key_is_confirmed(open_panel: Any, node: BackupNode) -> None:
     page = open_panel("#/overview")
-    banner, lines = page.locator(".backup-banners"), page.locator(".backup-line")
+    banner, lines = page.locator(".backup-banners"), page.locator(".entry-line")
     banner.get_by_role("link").click()
     press(page, "Show…")
     expect(page.locator("dialog .secret")).to_have_text(node.key())
@@ -322,7 +322,7 @@ def test_center_is_backed_up_downloaded_and_deleted(open_panel: Any, node: Backu
     with page.expect_response(lambda answer: answer.request.method == "POST") as started:
         submit(page)
     name = started.value.json()["name"]
-    line = page.locator(".backup-line", has_text=name).filter(has_text="at nas")
+    line = page.locator(".entry-line", has_text=name).filter(has_text="at nas")
     press(line, "Download to node…")
     submit(page)
     assert name in center_archives.local_archives(node)
@@ -335,13 +335,13 @@ def test_center_is_backed_up_downloaded_and_deleted(open_panel: Any, node: Backu
 @pytest.mark.parametrize(("role", "buttons"), [("viewer", 0), ("operator", 3)])
 def test_roles_see_only_what_they_may_do(open_panel: Any, node: BackupNode, role: str, buttons: int) -> None:
     page = open_panel("#/backups/destinations", role)
-    expect(page.locator(".backup-line")).to_have_count(1)
+    expect(page.locator(".entry-line")).to_have_count(1)
     expect(page.locator("main button, .backup-banners *, main [href$=key]")).to_have_count(0)
     go(page, "#/backups/key")
     expect(page.locator("main")).to_contain_text("Only administrators")
     vm = node.call("GET", "/v1/vms/web")["id"]
     go(page, f"#/machines/{vm}/backups")
-    last = page.locator(".backup-line").last
+    last = page.locator(".entry-line").last
     expect(last).to_be_visible()
     assert page.locator(".loaded-list .section-head .btn").count() + last.locator(".btn").count() == buttons
 
@@ -357,7 +357,7 @@ def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int
     violations = []
     for name, address in addresses.items():
         go(page, address)
-        page.wait_for_selector(".facts" if name == "backup" else ".backup-line, .backup-header ~ .rows tr[data-id]")
+        page.wait_for_selector(".facts" if name == "backup" else ".entry-line, .tabbed-header ~ .rows tr[data-id]")
         violations += check(page, f"{name}-{look[0]}")
     assert violations == []
 

@@ -47,12 +47,16 @@ export function detailHeading(visit, back, title) {
   ];
 }
 
-/** Replace the children. If a button or link among them has the focus, its new copy gets it. */
+/**
+ * Replace the children. If a button or link among them has the focus, its new copy gets it, or the one with the same
+ * `data-key`.
+ */
 export function replaceKeepingFocus(parent, children) {
   const focused = parent.contains(document.activeElement) && document.activeElement;
   parent.replaceChildren(...children);
   if (!focused) return;
-  [...parent.querySelectorAll("a, button")].find((copy) => copy.isEqualNode(focused))?.focus({ preventScroll: true });
+  const isCopy = (copy) => (focused.dataset.key ? copy.dataset.key === focused.dataset.key : copy.isEqualNode(focused));
+  [...parent.querySelectorAll("a, button")].find(isCopy)?.focus({ preventScroll: true });
 }
 
 /**

@@ -15,6 +15,8 @@ const PAGES = [
   [/^image list$/, "images"],
   [/^net list$/, "network"],
   [/^storage (pool|disk) list$/, "storage"],
+  [/^alert list$/, "alerts"],
+  [/^update (status|confirm)$/, "updates"],
   [/^vm backup list$/, "backups"],
   [/^operation list$/, "operations"],
   [/^event list$/, "events"],

@@ -16,7 +16,18 @@ import { loadState, rowsOf, stream, watch, watchStream } from "../store.js";
 const RECENT_MS = 3_600_000;
 const MAX_EVENTS = 12;
 const MAX_ATTENTION_ITEMS = 20;
-const KINDS = ["vms", "nodes", "pools", "images", "networks", "operations", "events", "failover", "protections"];
+const KINDS = [
+  "vms",
+  "nodes",
+  "pools",
+  "images",
+  "networks",
+  "operations",
+  "events",
+  "failover",
+  "protections",
+  "alerts",
+];
 
 const sectionHead = (title, count = "", link = null) =>
   h(

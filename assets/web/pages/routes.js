@@ -9,6 +9,7 @@ function lazyPage(file, name) {
 
 // Pages are preloaded in this order, so those come first that matter when a node fails.
 const overview = lazyPage("overview.js", "overviewPage");
+const alerts = lazyPage("alert/alerts.js", "alertsPage");
 const cluster = lazyPage("cluster/cluster.js", "clusterPage");
 const nodes = lazyPage("node/nodes.js", "nodesPage");
 const node = lazyPage("node/node.js", "nodePage");
@@ -23,6 +24,7 @@ const securityGroups = lazyPage("firewall/security_groups.js", "securityGroupsPa
 const securityGroup = lazyPage("firewall/security_group.js", "securityGroupPage");
 const newSecurityGroup = lazyPage("firewall/security_group.js", "newSecurityGroupPage");
 const storage = lazyPage("storage/storage.js", "storagePage");
+const diskHealth = lazyPage("storage/disk_health.js", "diskHealthPage");
 const images = lazyPage("storage/images.js", "imagesPage");
 const upload = lazyPage("storage/upload.js", "uploadPage");
 const vmBackups = lazyPage("backup/vm_backups.js", "vmBackupsPage");
@@ -32,6 +34,10 @@ const destinations = lazyPage("backup/destinations.js", "destinationsPage");
 const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
 const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
 const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
+const silences = lazyPage("alert/silences.js", "silencesPage");
+const rules = lazyPage("alert/rules.js", "rulesPage");
+const channels = lazyPage("alert/channels.js", "channelsPage");
+const updates = lazyPage("update/updates.js", "updatesPage");
 const settings = lazyPage("settings.js", "settingsPage");
 const create = lazyPage("create.js", "createPage");
 const install = lazyPage("cluster/install.js", "installPage");
@@ -46,9 +52,12 @@ const BACKUP_PAGES = {
   restored,
 };
 
+const ALERT_PAGES = { silences, rules, channels };
+
 // By the first part of the address; each takes the rest of it.
 const ROUTES = {
   overview,
+  alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),
   machines: vms,
   nodes: ([name, part]) => (part === "evacuation" ? evacuation(name) : name ? node(name) : nodes()),
   cluster([form]) {
@@ -59,12 +68,13 @@ const ROUTES = {
     if (rest[0] === "groups") return rest[1] ? securityGroup(rest[1]) : securityGroups();
     return rest[0] === "history" ? addressHistory() : networks(rest);
   },
-  storage,
+  storage: (rest) => (rest[0] === "health" ? diskHealth(rest[1]) : storage(rest)),
   replicas,
   images: (rest) => (rest[0] === "upload" ? upload() : images(rest)),
   backups: (rest) => (Object.hasOwn(BACKUP_PAGES, rest[0]) ? BACKUP_PAGES[rest[0]]() : vmBackups(rest)),
   operations,
   events,
+  updates,
   settings,
 };
 

@@ -1,5 +1,5 @@
 // A dialog that sends one action. Its fields, path and command line come from the action's schema.
-import { get, send } from "../../http.js";
+import { get, newKey, send } from "../../http.js";
 import { watch } from "../../store.js";
 import { h } from "../dom.js";
 import { commandText, withoutSecrets } from "./cli_and_rest.js";
@@ -10,7 +10,8 @@ import { form } from "./form.js";
  * `action`: its name in /v1/schema. `fixed`: values that the user does not choose; `shown`: other texts for them on the
  * command line. `formOptions`: as in `form`. `adjust(values)`: the values to send. `isReady(values)`:
  * whether they change something. `done(answer, values)` is called after the request. `alsoWatch`: a list in the store
- * that the notes and `isReady` depend on. `others` are those of `confirm`.
+ * that the notes and `isReady` depend on. `extraFields`: schemas of fields that the action does not have; `adjust` takes
+ * them out again, except `why`, which goes to the event log. `others` are those of `confirm`.
  */
 export async function actionDialog({
   action,
@@ -21,17 +22,20 @@ export async function actionDialog({
   adjust = (values) => values,
   isReady = () => true,
   alsoWatch = "",
+  extraFields = {},
   done,
   ...others
 }) {
   const definition = (await get("/v1/schema"))[action];
   if (document.querySelector("dialog[open]")) return; // a second click while the schema was loaded
-  const { method, path_fields: pathFields, schema } = definition;
+  const { method, path_fields: pathFields } = definition;
+  const schema = { ...definition.schema, properties: { ...definition.schema.properties, ...extraFields } };
   const without = [...Object.keys(fixed), ...(formOptions.without ?? [])];
   const fields = form(schema, { groups: ["what"], ...formOptions, without });
   const path = definition.path.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(fixed[name]));
   const readValues = () => ({ ...fixed, ...adjust(fields.values()) });
-  const bodyOf = (values) => Object.fromEntries(Object.entries(values).filter(([name]) => !pathFields.includes(name)));
+  const isInBody = (name) => !pathFields.includes(name) && !(name in extraFields);
+  const bodyOf = (values) => Object.fromEntries(Object.entries(values).filter(([name]) => isInBody(name)));
   const schemas = { ...schema.properties, ...fields.schemas };
   const { box, updateButton } = confirm({
     body: [text && h("p", {}, text), fields.element],
@@ -46,7 +50,7 @@ export async function actionDialog({
     showFaults: fields.showErrors,
     async action() {
       const values = readValues();
-      done(await send(method, path, bodyOf(values)), values);
+      done(await send(method, path, bodyOf(values), newKey(), extraFields.why && values.why), values);
     },
     ...others,
   });

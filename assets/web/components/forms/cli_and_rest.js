@@ -127,7 +127,8 @@ function commandLine({ cli, positionals = [], file }, values, schemas) {
 function flags(name, value, schema) {
   const flag = `--${schema?.["x-flag"] ?? name.replaceAll("_", "-")}`;
   // An emptied field replaces a value.
-  if (value?.length === 0 && schema?.default?.length > 0 && schema.isCurrent) return [[flag, "''"]];
+  if (value?.length === 0 && schema?.isCurrent && (schema.default?.length > 0 || schema.isStored))
+    return [[flag, "''"]];
   if (Array.isArray(value)) return value.map((item) => [flag, quote(item)]);
   if (typeof value === "boolean") return [[value ? flag : flag.replace("--", "--no-"), ""]];
   if (schema?.["x-file"] && value) return [[`--${schema["x-file"]}`, "FILE"]];

@@ -1,5 +1,5 @@
 // The navigation beside every page. In a narrow window it is a bar below, with a menu for the rest.
-import { attentionItems } from "../../attention.js";
+import { alertSummary, attentionItems } from "../../attention.js";
 import { cluster, isSingleNode, members, servingCenter } from "../../cluster_state.js";
 import { number, t } from "../../i18n.js";
 import { navigation } from "../../navigation.js";
@@ -67,6 +67,11 @@ export function updateSidebar(element) {
   for (const [id, count] of Object.entries(counts)) {
     for (const end of element.querySelectorAll(`[data-place="${id}"] .end`))
       end.textContent = count ? number(count) : "";
+  }
+  const alerts = alertSummary();
+  for (const end of element.querySelectorAll('[data-place="alerts"] .end')) {
+    end.textContent = alerts.count;
+    end.className = `end ${alerts.kind}`;
   }
   const center = servingCenter() ? t("center.word") : "";
   const clusterId = isSingleNode() ? "" : t("cluster.short", { id: cluster.membership.cluster.slice(0, 8) });

@@ -1,4 +1,5 @@
-// A banner above every page while the connection is lost or the cluster accepts no changes.
+// A banner above every page while the connection is lost or the cluster accepts no changes, and after
+// the node has got another release.
 import {
   cluster,
   dataTime,
@@ -9,6 +10,7 @@ import {
   quorumProblemText,
 } from "../../cluster_state.js";
 import { duration, t, timeOfDay } from "../../i18n.js";
+import { isUpgraded } from "../../lazy_modules.js";
 import { stream } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
 
@@ -16,14 +18,14 @@ const MAX_LINKS = 5;
 
 /** Update the banner in `container`. */
 export function updateStatusBanner(container) {
-  const kind = stream.disconnectedAt > 0 ? "lost" : (quorumProblem() ?? "");
+  const kind = stream.disconnectedAt > 0 ? "lost" : (quorumProblem() ?? (isUpgraded() ? "upgraded" : ""));
   if (container.dataset.kind !== kind) {
     container.dataset.kind = kind;
     container.replaceChildren(
       ...(kind === "lost"
         ? [h("div", { class: "disconnected" }, shape("attn"), t("live.lost"), h("span"), otherPanels())]
         : kind
-          ? [quorumBanner(kind)]
+          ? [kind === "upgraded" ? upgradeBanner() : quorumBanner(kind)]
           : []),
     );
   }
@@ -31,7 +33,7 @@ export function updateStatusBanner(container) {
     container.querySelector(".disconnected > span").textContent = t("live.age", {
       age: duration((Date.now() - stream.disconnectedAt) / 1000),
     });
-  else if (kind) updateQuorumBanner(container, kind);
+  else if (kind && kind !== "upgraded") updateQuorumBanner(container, kind);
 }
 
 /**
@@ -53,6 +55,12 @@ function otherPanels() {
     { class: "elsewhere" },
     links.length ? [t("live.elsewhere", { node: stream.node }), " ", links] : t("live.nowhere"),
   );
+}
+
+function upgradeBanner() {
+  const button = h("button", { type: "button", class: "btn compact", onclick: () => location.reload() }, t("reload"));
+  const text = t("live.upgraded", { node: stream.node, release: stream.version });
+  return h("div", { class: "status-note upgraded" }, shape("ok"), h("p", {}, text, " ", button));
 }
 
 function quorumBanner(kind) {

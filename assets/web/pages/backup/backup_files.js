@@ -2,10 +2,10 @@
 import { h } from "../../components/dom.js";
 import { dialog, errorBox } from "../../components/forms/dialog.js";
 import { smallButton } from "../../components/forms/fields.js";
+import { detail, line } from "../../components/lists/entry_lines.js";
 import { toast } from "../../components/toast.js";
 import { get, request } from "../../http.js";
 import { bytes, dateTime, number, t } from "../../i18n.js";
-import { detail, line } from "./backup_frame.js";
 
 const RETRY_MS = 1000;
 const DOWNLOAD_URL_LIFE_MS = 60_000;

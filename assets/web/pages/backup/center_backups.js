@@ -1,4 +1,6 @@
 // Backups of the center: the list, and the dialogs that make, download and delete one.
+import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
@@ -6,8 +8,8 @@ import { toast } from "../../components/toast.js";
 import { bytes, t } from "../../i18n.js";
 import { stream } from "../../store.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { backupDialog, named, withDestinations } from "./backup_dialog.js";
-import { backupPage, detail, line, tag } from "./backup_frame.js";
+import { withDestinations } from "./backup_dialog.js";
+import { backupPage } from "./backup_frame.js";
 import { runningWork } from "./running_work.js";
 
 const placeOf = ({ destination, node }) =>
@@ -15,7 +17,7 @@ const placeOf = ({ destination, node }) =>
 
 function run(destinations) {
   const choices = [...destinations, ["", t("center-backup.here", { node: stream.node })]];
-  backupDialog(
+  keyedDialog(
     "BackUpCenter",
     "center-backup-run",
     {},
@@ -29,7 +31,7 @@ function run(destinations) {
 }
 
 const download = ({ name, destination }) =>
-  backupDialog(
+  keyedDialog(
     "DownloadCenterBackup",
     "center-backup-download",
     { name, node: stream.node },
@@ -40,7 +42,7 @@ const download = ({ name, destination }) =>
   );
 
 const remove = ({ name, destination, node }) =>
-  backupDialog(
+  keyedDialog(
     "RemoveCenterBackup",
     "center-backup-delete",
     { name, place: destination || node },

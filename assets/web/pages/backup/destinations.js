@@ -1,5 +1,7 @@
 // Destinations of backups: the list, and the dialogs that add, change, test, scan and remove one.
 import { h, icon } from "../../components/dom.js";
+import { keyedDialog, named, secret } from "../../components/forms/keyed_dialog.js";
+import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { menu } from "../../components/menu.js";
 import { stateMark } from "../../components/status.js";
@@ -7,8 +9,7 @@ import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { findText, loadErrorTexts, t, translateMessage } from "../../i18n.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { backupDialog, moreMenu, named, secret } from "./backup_dialog.js";
-import { backupPage, detail, line, tag } from "./backup_frame.js";
+import { backupPage } from "./backup_frame.js";
 import { runningWork } from "./running_work.js";
 
 // In the order of the form. A test compares them with those that the server accepts.
@@ -67,7 +68,7 @@ async function showAccess({ name, nodes }) {
 }
 
 const add = (kind) =>
-  backupDialog(
+  keyedDialog(
     "AddDestination",
     "destination-add",
     { kind: kindText(kind) },
@@ -80,7 +81,7 @@ const add = (kind) =>
   );
 
 const dialogFor = (destination, action, key, options = {}) =>
-  backupDialog(action, key, destination, {
+  keyedDialog(action, key, destination, {
     fixed: { destination: destination.id },
     shown: { destination: destination.name },
     ...options,

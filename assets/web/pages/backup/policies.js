@@ -1,12 +1,14 @@
 // Backup policies: the list, and the dialogs that create, change, run and delete one.
 import { h } from "../../components/dom.js";
+import { keyedDialog } from "../../components/forms/keyed_dialog.js";
+import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
 import { dateTime, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { backupDialog, moreMenu, withDestinations } from "./backup_dialog.js";
-import { backupPage, detail, line } from "./backup_frame.js";
+import { withDestinations } from "./backup_dialog.js";
+import { backupPage } from "./backup_frame.js";
 
 const SELECTORS = ["projects", "tags", "vms"];
 const RULES = ["last", "daily", "weekly", "monthly"];
@@ -65,7 +67,7 @@ function create(policies, choices) {
   const policy = { ...EMPTY_POLICY, ...sent };
   // The server would change the policy of that name.
   const isTaken = (name) => policies.some((other) => other.name === name);
-  backupDialog(
+  keyedDialog(
     "SetBackupPolicy",
     "policy-create",
     {},
@@ -81,7 +83,7 @@ function create(policies, choices) {
 }
 
 const change = (policy, choices) =>
-  backupDialog("SetBackupPolicy", "policy-change", policy, {
+  keyedDialog("SetBackupPolicy", "policy-change", policy, {
     fixed: { name: policy.name },
     formOptions: formOf(policy, choices),
     adjust: (changes) => withSelection(policy, changes),
@@ -115,8 +117,8 @@ function lastWindow({ last_at: lastAt, last_result: result }) {
 function policyLine(policy) {
   const { name, state } = policy;
   const dialogOptions = { fixed: { policy: name } };
-  const run = () => backupDialog("RunBackupPolicy", "policy-run", policy, dialogOptions);
-  const remove = () => backupDialog("RemoveBackupPolicy", "policy-delete", policy, { ...dialogOptions, danger: true });
+  const run = () => keyedDialog("RunBackupPolicy", "policy-run", policy, dialogOptions);
+  const remove = () => keyedDialog("RemoveBackupPolicy", "policy-delete", policy, { ...dialogOptions, danger: true });
   const next = {
     waiting: () => t("schedule.next", { time: dateTime(policy.next_at) }),
     running: () => t("policy.running", { time: dateTime(policy.ends_at), n: number(policy.remaining_vms) }),

@@ -1,44 +1,31 @@
 // The recovery keys: the list, and the dialogs that show, confirm, add, rotate and remove one.
-import { h, icon } from "../../components/dom.js";
-import { dialog } from "../../components/forms/dialog.js";
+import { h } from "../../components/dom.js";
+import { keyedDialog, secret } from "../../components/forms/keyed_dialog.js";
+import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
+import { secretDialog } from "../../components/secret_dialog.js";
 import { stateMark } from "../../components/status.js";
-import { toast } from "../../components/toast.js";
 import { send } from "../../http.js";
 import { dateTime, t } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
-import { backupDialog, moreMenu, secret } from "./backup_dialog.js";
-import { backupPage, detail, line, tag } from "./backup_frame.js";
+import { backupPage } from "./backup_frame.js";
 
 const PERMISSION = "recoverykey.change";
 
 const typeKey = (action, key) =>
-  backupDialog(action, key, {}, { formOptions: { overrides: { recovery_key: secret("recovery-key", "key-file") } } });
+  keyedDialog(action, key, {}, { formOptions: { overrides: { recovery_key: secret("recovery-key", "key-file") } } });
 const confirmKey = () => typeKey("ConfirmRecoveryKey", "key-confirm");
 const addKey = () => typeKey("AddRecoveryKey", "key-add");
-const rotate = () => backupDialog("RotateRecoveryKey", "key-rotate", {}, { danger: true });
+const rotate = () => keyedDialog("RotateRecoveryKey", "key-rotate", {}, { danger: true });
 const remove = ({ id }) =>
-  backupDialog("RemoveRecoveryKey", "key-remove", { id }, { fixed: { id }, danger: true, name: id });
-
-const copy = (text) =>
-  navigator.clipboard.writeText(text).then(
-    () => toast(t("copied")),
-    () => toast(t("key-show.not-copied"), "fault"),
-  );
+  keyedDialog("RemoveRecoveryKey", "key-remove", { id }, { fixed: { id }, danger: true, name: id });
 
 /** Without an ID it is the current key, which the cluster creates if it has none. */
 async function show(id = "") {
   const answer = await send("POST", "/v1/backup-keys/show", { id }).catch((problem) => problem);
   if (answer instanceof Error) return showFailure(answer);
   if (document.querySelector("dialog[open]")) return; // a second click
-  const box = dialog(
-    t("key-show.title", answer),
-    [h("p", {}, t("key-show.say")), h("pre", { class: "secret" }, answer.key)],
-    [
-      h("button", { type: "button", class: "btn", onclick: () => copy(answer.key) }, icon("copy"), t("copy")),
-      h("button", { type: "button", class: "btn primary", onclick: () => box.close() }, t("close")),
-    ],
-  );
+  secretDialog(t("key-show.title", answer), t("key-show.say"), answer.key);
 }
 
 function keyLine(key) {

@@ -1,14 +1,15 @@
 // What has returned since the center was restored, and the confirmation that ends the pause.
 import { replaceKeepingFocus, section } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
+import { keyedDialog } from "../../components/forms/keyed_dialog.js";
+import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, findText, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { backupDialog } from "./backup_dialog.js";
-import { backupPage, detail, line, tag } from "./backup_frame.js";
+import { backupPage } from "./backup_frame.js";
 
 const vmLink = (vm) => h("a", { href: to("machines", vm.id) }, vm.name);
 const onNode = (node) => node && t("on-node", { node });
@@ -57,7 +58,7 @@ function part(name, lines, count = lines.length) {
 }
 
 const confirmRestore = (status) =>
-  backupDialog(
+  keyedDialog(
     "ConfirmRestore",
     "restored-confirm",
     { missing: number(status.vms_missing), nodes: number(status.absent_nodes.length) },

@@ -1,22 +1,24 @@
 // Makes, restores, verifies, protects and deletes backups of VMs.
 import { h } from "../../components/dom.js";
+import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { moreMenu } from "../../components/lists/entry_lines.js";
 import { toast } from "../../components/toast.js";
 import { get, send } from "../../http.js";
 import { dateTime, t, translateMessage } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
-import { backupDialog, moreMenu, named, withDestinations } from "./backup_dialog.js";
+import { withDestinations } from "./backup_dialog.js";
 import { browseFiles } from "./backup_files.js";
 
 const path = (backup, verb) => `/v1/vm-backups/${encodeURIComponent(backup.id)}/${verb}`;
 const wordsOf = (backup) => ({ name: backup.vm_name, time: dateTime(backup.taken_at), place: backup.destination });
 
 const dialogFor = (backup, action, key, { fixed = {}, ...options } = {}) =>
-  backupDialog(action, key, wordsOf(backup), { fixed: { backup: backup.id, ...fixed }, ...options });
+  keyedDialog(action, key, wordsOf(backup), { fixed: { backup: backup.id, ...fixed }, ...options });
 
 /** Open the dialog that backs up a VM: {id, name}. */
 export const backUp = (vm) =>
   withDestinations((choices) =>
-    backupDialog("RunVmBackup", "backup-run", vm, {
+    keyedDialog("RunVmBackup", "backup-run", vm, {
       fixed: { vm: vm.id },
       shown: { vm: vm.name },
       formOptions: {

@@ -2,6 +2,7 @@
 import { fact } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
+import { tag } from "../../components/lists/entry_lines.js";
 import { column, resourcePage } from "../../components/lists/resource_page.js";
 import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
@@ -10,7 +11,7 @@ import { bytes, dateTime, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { filterList, loadState, rowsOf } from "../../store.js";
-import { backupHeader, isBackupTab, tag } from "./backup_frame.js";
+import { backupHeader, isBackupTab } from "./backup_frame.js";
 import { runningOperations, workNote } from "./running_work.js";
 import { backupButtons } from "./vm_backup_actions.js";
 

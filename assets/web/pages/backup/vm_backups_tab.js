@@ -1,12 +1,12 @@
 // The tab Backups of a VM.
 import { h } from "../../components/dom.js";
+import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { bytes, dateTime, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
-import { detail, line, tag } from "./backup_frame.js";
 import { runningWork } from "./running_work.js";
 import { backUp, backupButtons } from "./vm_backup_actions.js";
 

@@ -17,6 +17,7 @@ import { replicasOf, takeoverText } from "../../replica_state.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { roleOf, unreachableText } from "../cluster/cluster.js";
+import { nodeDiskHealth } from "../storage/disk_health.js";
 import { isEvacuated, nodeActions } from "./node_actions.js";
 import { loadProcessor, processorSection } from "./processors.js";
 
@@ -29,7 +30,11 @@ export function nodePage(name) {
   const sideColumn = h("div", { class: "stack" });
   // It has a place of its own, so that its unfolded lists stay open when the VMs change.
   const processorPlace = h("div", { class: "stack" });
-  const columns = [h("div", { class: "stack" }, mainColumn, processorPlace), sideColumn];
+  const disks = nodeDiskHealth(name);
+  const columns = [
+    h("div", { class: "stack" }, mainColumn, processorPlace),
+    h("div", { class: "stack" }, sideColumn, disks.element),
+  ];
   const layout = [top, h("div", { class: "two-columns" }, columns)];
   const element = h("div", { class: "page" });
   const fingerprints = new Map();
@@ -97,6 +102,7 @@ export function nodePage(name) {
     watchStream((type) => type === "connection" && draw()),
     watchCluster(draw),
     watchHostLoad(draw),
+    disks.end,
   ];
   // Draw what waited until a menu was closed.
   top.addEventListener("toggle", (event) => event.newState === "closed" && draw(), true);

@@ -20,6 +20,7 @@ const kindOf = (pool) => t(`kind.${pool.kind}`);
 const tabLinks = (retained) => [
   { text: t("storage.pools"), address: to("storage"), count: "pools", isCurrent: !retained },
   { text: t("storage.kept"), address: to("storage", "kept"), count: "disks", isCurrent: retained },
+  { text: t("storage.health"), address: to("storage", "health") },
 ];
 const diskButton = (disk, key, run) =>
   writeButton(

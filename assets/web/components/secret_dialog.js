@@ -1,0 +1,23 @@
+// A dialog that shows a secret, with a button that copies it.
+import { t } from "../i18n.js";
+import { h, icon } from "./dom.js";
+import { dialog } from "./forms/dialog.js";
+import { toast } from "./toast.js";
+
+const copy = (text) =>
+  navigator.clipboard.writeText(text).then(
+    () => toast(t("copied")),
+    () => toast(t("key-show.not-copied"), "fault"),
+  );
+
+/** `text` says what to do with the secret. */
+export function secretDialog(title, text, secret) {
+  const box = dialog(
+    title,
+    [h("p", {}, text), h("pre", { class: "secret" }, secret)],
+    [
+      h("button", { type: "button", class: "btn", onclick: () => copy(secret) }, icon("copy"), t("copy")),
+      h("button", { type: "button", class: "btn primary", onclick: () => box.close() }, t("close")),
+    ],
+  );
+}

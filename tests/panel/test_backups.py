@@ -10,18 +10,18 @@ from urllib.parse import unquote_plus, urlsplit
 
 import msgspec
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Browser, expect
 
 from girginosvm.core.backup.guest_files import GuestFilesystem
 from girginosvm.features.backup_destination import validation
 from girginosvm.features.backup_files.responses import BackupFile, BackupFiles
 from tests.integration.test_vm_backups import BackupNode
-from tests.panel.test_three_nodes import PASSWORD, go
+from tests.panel.test_three_nodes import go
 from tests.support import center_archives
 from tests.support.accessibility import LOOKS, check
+from tests.support.panel_sessions import MARKUP, add_users, choose, expect_toast, panel_sessions, press, submit
 
 pytestmark = pytest.mark.web
-MARKUP = "<img src=x>"
 PAGES = ("", "/status", "/policies", "/destinations", "/center", "/key")
 
 
@@ -31,9 +31,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupNode]:
     root = tmp_path_factory.mktemp("backups")
     with BackupNode(root / "node", root / MARKUP) as node:
         node.set_up()
-        for role in ("admin", "operator", "viewer"):
-            user = {"email": f"{role}@example.org", "password": PASSWORD, "role": role, "must_change": False}
-            node.call("POST", "/v1/users", user)
+        add_users(node)
         node.back_up(node.create_vm("web"))
         yield node
 
@@ -46,50 +44,8 @@ def daemon(run_fake_daemon: Any) -> Any:
 
 @pytest.fixture
 def open_panel(chromium: Browser, node: BackupNode) -> Iterator[Any]:
-    """``open_panel(address, role, look)`` signs in and opens a page. Errors in it fail the test."""
-    contexts, errors = [], []
-
-    def sign_in(address: str, role: str = "admin", look: tuple[int, Any, str] = LOOKS[0]) -> Page:
-        width, scheme, locale = look
-        context = chromium.new_context(
-            ignore_https_errors=True, locale=locale, color_scheme=scheme, viewport={"width": width, "height": 900}
-        )
-        contexts.append(context)
-        page = context.new_page()
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        page.on("response", lambda answer: errors.append(answer.url) if answer.status == 403 else None)
-        page.goto(f"https://127.0.0.1:{node.port}/{address}")
-        page.fill("[name=username]", f"{role}@example.org")
-        page.fill("[name=password]", PASSWORD)
-        page.keyboard.press("Enter")
-        page.wait_for_selector(".app")
-        return page
-
-    yield sign_in
-    for context in contexts:
-        context.close()
-    assert errors == []
-
-
-def press(scope: Page | Locator, name: str) -> None:
-    scope.get_by_role("button", name=name).click()
-
-
-def choose(line: Locator, item: str) -> None:
-    press(line, "More for")
-    line.get_by_role("menuitem", name=item).click()
-
-
-def submit(page: Page, **fields: str) -> None:
-    """Fill in the open dialog, send it, and wait until it has closed. ``typed`` is the name that it asks for."""
-    for name, value in fields.items():
-        page.fill("#typed-name" if name == "typed" else f"dialog [name={name}]", value)
-    page.click("dialog [type=submit]")
-    expect(page.locator("dialog")).to_have_count(0)
-
-
-def expect_toast(page: Page, text: str) -> None:
-    expect(page.locator(".toasts")).to_contain_text(text)
+    with panel_sessions(chromium, node) as sign_in:
+        yield sign_in
 
 
 def content_of(node: BackupNode, name: str) -> str:

@@ -78,6 +78,5 @@ def test_markup_has_no_inline_code_or_external_addresses(name: str) -> None:
 
 
 def test_styles_use_colours_of_design_tokens_only() -> None:
-    for name in ("base.css", "layout.css", "pages.css", "network.css", "vm.css", "backup.css", "console/console.css"):
-        text = (WEB / name).read_text(encoding="utf-8")
-        assert re.findall(r"#[0-9a-f]{3,8}\b|rgb\(|hsl\(", text) == [], name
+    for path in {*WEB.glob("*.css"), WEB / "console/console.css"} - {WEB / "tokens.css"}:
+        assert re.findall(r"#[0-9a-f]{3,8}\b|rgb\(|hsl\(", path.read_text(encoding="utf-8")) == [], path.name

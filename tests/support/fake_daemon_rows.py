@@ -203,6 +203,7 @@ def sample_rows(vm_count: int, node_count: int = 3) -> dict[str, dict[str, Any]]
         ],
         "plans": [],
         "backup-keys": [],
+        "alerts": [],
         "numa-nodes": [],
         "reservations": [],
         "arpguard": [],

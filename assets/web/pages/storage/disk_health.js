@@ -23,10 +23,10 @@ const TABS = { "": "pool.read", kept: "disk.read", health: "disk.read" };
 const { page: storagePage } = tabbedPages("storage", TABS, (tab) => t(`storage.${tab || "pools"}`));
 
 const pathOf = (node, maxAge) => `/v1/storage/health?${new URLSearchParams({ node, max_age_s: maxAge })}`;
-const mark = (state) => stateMark(MARKS[state], t(`disk-health.state.${state}`));
+const mark = (state) => stateMark(MARKS[state], t(`diskhealth.state.${state}`));
 const isProblem = (part) => part.state !== "ok";
 const nodeLink = (node) => h("a", { class: "link", href: to("storage", "health", node) }, node);
-const nameOf = ({ kind, name }) => (["database", "node"].includes(kind) ? t(`disk-health.kind.${kind}`) : name);
+const nameOf = ({ kind, name }) => (["database", "node"].includes(kind) ? t(`diskhealth.kind.${kind}`) : name);
 
 /** Links to the rows of the list `kind` that have these names. A name that is not unique stays text. */
 function links(kind, place, names, isHere = () => true) {
@@ -53,9 +53,9 @@ function facts({ model, serial, media, size_bytes: size, free_bytes: free, smart
     serial && h("span", { class: "mono" }, serial),
     media && media !== "virtual" && media.toUpperCase().replace("NVME", "NVMe"),
     size > 0 && (free === null ? bytes(size) : t("numa.free", { free: bytes(free), all: bytes(size) })),
-    value("disk-health.temperature", smart?.temperature_c),
-    value("disk-health.wear", smart?.used_percent),
-    value("disk-health.hours", smart?.power_on_hours),
+    value("diskhealth.temperature", smart?.temperature_c),
+    value("diskhealth.wear", smart?.used_percent),
+    value("diskhealth.hours", smart?.power_on_hours),
   ];
   return texts.some(Boolean) && detail(...texts);
 }
@@ -63,7 +63,7 @@ function facts({ model, serial, media, size_bytes: size, free_bytes: free, smart
 const partLine = (part, withNode) =>
   line(
     withNode ? dotted(nodeLink(part.node), nameOf(part)) : nameOf(part),
-    [mark(part.state), nameOf(part) === part.name && tag(t(`disk-health.kind.${part.kind}`))],
+    [mark(part.state), nameOf(part) === part.name && tag(t(`diskhealth.kind.${part.kind}`))],
     [
       (isProblem(part) || part.kind === "raid") && serverText(part.says_said, part.says),
       serverText(part.next_said, part.next, "advice"),
@@ -75,8 +75,8 @@ const partLine = (part, withNode) =>
 function countText(parts) {
   const counts = Object.entries(Object.groupBy(parts.filter(isProblem), (part) => part.state));
   return [
-    t("disk-health.disks", { n: number(parts.filter((part) => part.kind === "disk").length) }),
-    ...counts.map(([state, group]) => `${t(`disk-health.state.${state}`)}: ${number(group.length)}`),
+    t("diskhealth.disks", { n: number(parts.filter((part) => part.kind === "disk").length) }),
+    ...counts.map(([state, group]) => `${t(`diskhealth.state.${state}`)}: ${number(group.length)}`),
   ];
 }
 
@@ -88,26 +88,26 @@ function content({ verdict, parts }, node, scanButton) {
   const isOfCluster = byNode.length > 1;
   const [problems, others] = [parts.filter(isProblem), parts.filter((part) => !isProblem(part))];
   const [oldest] = parts.flatMap((part) => part.at || []).sort();
-  const title = t(`disk-health.verdict.${verdict}`);
-  const buttons = [scanButton, node && h("a", { class: "btn compact", href: to("storage", "health") }, t("disk-health.all"))];
+  const title = t(`diskhealth.verdict.${verdict}`);
+  const buttons = [scanButton, node && h("a", { class: "btn compact", href: to("storage", "health") }, t("diskhealth.all"))];
   return [
     statusNote(
       statusKind(MARKS[verdict]),
       node ? `${parts[0]?.node ?? node}: ${title}` : title,
-      oldest ? [t("disk-health.scanned"), " ", time(oldest)] : "",
+      oldest ? [t("diskhealth.scanned"), " ", time(oldest)] : "",
       h("div", { class: "btns" }, buttons),
     ),
     problems.length > 0 && section(t("over.needs"), problems.map((part) => partLine(part, isOfCluster))),
     isOfCluster
       ? section(t("place.nodes"), byNode.map(nodeLine))
-      : others.length > 0 && section(t("disk-health.sound"), others.map((part) => partLine(part, false))),
+      : others.length > 0 && section(t("diskhealth.sound"), others.map((part) => partLine(part, false))),
   ].filter(Boolean);
 }
 
 function healthView(node) {
   const error = errorBox();
   const body = h("div", { class: "sections" }, h("p", { class: "muted" }, t("loading")));
-  const scanButton = smallButton(t("disk-health.scan"), scan);
+  const scanButton = smallButton(t("diskhealth.scan"), scan);
   let health = null;
   const draw = () => health && replaceKeepingFocus(body, content(health, node, scanButton));
 
@@ -126,16 +126,16 @@ function healthView(node) {
 
   async function scan() {
     if (scanButton.ariaBusy) return;
-    [scanButton.ariaBusy, scanButton.textContent] = ["true", t("disk-health.scanning")];
+    [scanButton.ariaBusy, scanButton.textContent] = ["true", t("diskhealth.scanning")];
     await live.load(pathOf(node, 0));
-    [scanButton.ariaBusy, scanButton.textContent] = [null, t("disk-health.scan")];
+    [scanButton.ariaBusy, scanButton.textContent] = [null, t("diskhealth.scan")];
   }
 
   const live = liveAnswer(pathOf(node, MAX_AGE_S), TABLES, show, fail);
   // The names become links once these lists are loaded; after that `changed` has the changed rows.
   const stops = [live.end, ...["vms", "pools"].map((kind) => watch(kind, (changed) => changed.size || draw()))];
   return {
-    element: h("div", { class: "loaded-list" }, error.box, body, h("p", { class: "muted small pad" }, t("disk-health.note"))),
+    element: h("div", { class: "loaded-list" }, error.box, body, h("p", { class: "muted small pad" }, t("diskhealth.note"))),
     end: () => stops.forEach((stop) => stop()),
   };
 }
@@ -145,7 +145,7 @@ export const diskHealthPage = (node = "") => storagePage("health", () => [health
 
 /** The section on the page of a node. Returns {element, end()}. */
 export function nodeDiskHealth(node) {
-  const link = h("a", { class: "link", href: to("storage", "health", node) }, t("disk-health.details"));
+  const link = h("a", { class: "link", href: to("storage", "health", node) }, t("diskhealth.details"));
   const head = h("div", { class: "section-head" }, h("h2", {}, t("storage.health")), h("span", { class: "end" }, link));
   const list = h("ul", { class: "lines" }, h("li", { class: "muted" }, t("loading")));
   const problemLine = (part) => h("li", {}, serverText(part.says_said, part.says, "grow secondary"));

@@ -2634,4 +2634,7 @@ export default {
   "update-abandon.say": "Each node keeps the release that it has; a turn that has begun goes on to its end. A rollback is then no longer possible, but another update is.",
   "update-abandon.do": "Abandon update",
   "update-abandon.said": "The update was abandoned.",
+  "checked.files": "Installed files",
+  "op.vm.uefi-reset": "Change the UEFI variables of {name}",
+  "done.vm.uefi-reset": "The UEFI variables of {name} were changed.",
 };

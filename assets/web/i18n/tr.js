@@ -2634,4 +2634,7 @@ export default {
   "update-abandon.say": "Her düğüm elindeki sürümde kalır; sırası gelmiş düğüm işini bitirir. Bundan sonra geri alınamaz, ancak yeni bir güncelleme yapılabilir.",
   "update-abandon.do": "Yarıda bırak",
   "update-abandon.said": "Güncelleme yarıda bırakıldı.",
+  "checked.files": "Kurulu dosyalar",
+  "op.vm.uefi-reset": "{name}: UEFI değişkenlerini değiştirme",
+  "done.vm.uefi-reset": "{name} sanal makinesinin UEFI değişkenleri değiştirildi.",
 };

@@ -2361,7 +2361,7 @@ export default {
   "need.alerts": "{n} etkin alarm",
   "need.alerts.one": "1 etkin alarm",
   "need.alerts.handled": "üstlenilmiş, susturulmuş ya da bitmek üzere",
-  "alerts.tab.all": "Alarmlar",
+  "alerts.tab.all": "Güncel",
   "alerts.tab.silences": "Susturmalar",
   "alerts.tab.rules": "Kurallar",
   "alerts.tab.channels": "Kanallar",

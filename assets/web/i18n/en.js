@@ -1246,6 +1246,7 @@ export default {
   "checked.operations": "Operations",
   "checked.nodes": "Nodes",
   "checked.releases": "Releases",
+  "checked.alert-channels": "Alert channels",
   "checked.backup-policies": "Backup policies",
   "checked.tokens": "API tokens",
   "checked.work": "Background tasks",

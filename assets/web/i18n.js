@@ -98,7 +98,7 @@ export function translateMessage(message) {
   if (!message) return null;
   const { code, values = {} } = message;
   if (findText(`says.${code}`) !== null) return translate(`says.${code}`, values);
-  return code.startsWith("placed.") ? translate(code, values) : translatePhrase(code, values);
+  return /^(placed|check|advice)\./.test(code) ? translate(code, values) : translatePhrase(code, values);
 }
 
 /** The code of an error's detail or hint is its English template. One without words suits every language. */

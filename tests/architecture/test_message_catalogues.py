@@ -23,11 +23,12 @@ from girginosvm.hypervisor.libvirt.states import to_power_state
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "girginosvm"
 CHECK_FILES = tuple((PACKAGE / "features/diagnostics").glob("*_checks.py"))
+OWN_CATALOGUES = ("check.", "advice.", "placed.")
 CATALOGUES = {
     "check.": diagnostics.MESSAGES,
     "advice.": diagnostics.ADVICE,
     "placed.": PLACEMENT_MESSAGES,
-    "says.": {code: text for code, text in core.MESSAGES.items() if not code.startswith("placed.")},
+    "says.": {code: text for code, text in core.MESSAGES.items() if not code.startswith(OWN_CATALOGUES)},
 }
 CATALOGUE_LINE = re.compile(r'^  ("(?:[^"\\]|\\.)+"): ("(?:[^"\\]|\\.)*"),$', re.M)
 # Advice that consists of commands of these programs is the same in every language.
@@ -154,7 +155,9 @@ def test_message_codes_match_catalogue() -> None:
     # The source uses these without a literal code, because they have no values.
     without_values = {"step.accepted", "step.done", "step.failed", "fault.missing"}
     silent = {code for code in core.MESSAGES if code.startswith("level.") and "silent" in code}
-    catalogue_codes = {code for code in core.MESSAGES if not code.startswith(("event.", "placed.", "wants.", "kept."))}
+    catalogue_codes = {
+        code for code in core.MESSAGES if not code.startswith(("event.", "wants.", "kept.", *OWN_CATALOGUES))
+    }
     assert {"level.silent"} | catalogue_codes == used | without_values | silent
 
 

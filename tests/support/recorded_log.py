@@ -65,6 +65,7 @@ from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, Repor
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.recorded_alert_channels import record_alert_channels
+from tests.support.recorded_alerts import record_alerts
 from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_guest_probes import record_guest_probes
@@ -103,6 +104,7 @@ def record_log(engine: Engine) -> None:
         record_guest_probes,
         record_scripts,
         record_storage_health,
+        record_alerts,
         record_backup_policies,
         record_vm_backups,
         record_plans,

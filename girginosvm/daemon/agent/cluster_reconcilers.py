@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from girginosvm.daemon.agent.controllers import Reconciler
 from girginosvm.daemon.agent.wiring import Components, Dependencies
+from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.daemon.reconcilers.ca_rotation import CaRotationReconciler
 from girginosvm.daemon.reconcilers.center import CenterReconciler
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler
 from girginosvm.daemon.reconcilers.certificate_order import CertificateOrderReconciler
 from girginosvm.daemon.reconcilers.challenge import ChallengeReconciler
+from girginosvm.daemon.reconcilers.doctor_findings import FindingsReporter
 from girginosvm.daemon.reconcilers.membership import MembershipReconciler
 from girginosvm.daemon.reconcilers.retention import RetentionReconciler
 from girginosvm.daemon.reconcilers.split_cluster import SplitClusterDetector
@@ -24,9 +26,11 @@ def membership_reconcilers(
     keyring: Keyring,
     listener: HttpListener,
 ) -> tuple[Reconciler, ...]:
-    """Members, keys and centers, and how long the log keeps events."""
+    """Members, keys and centers, how long the log keeps events, and what `doctor` finds."""
     membership, query_database, propose = components.membership, base.readers.read, components.reporter.report
     node, status = components.node_context.node, base.raft_client.status
+    context = components.node_context
+    doctor = Doctor(context, membership, tls_context=components.certificates.client_context, reconciler_errors=list)
     return (
         MembershipReconciler(
             membership,
@@ -57,6 +61,7 @@ def membership_reconcilers(
         ),
         SplitClusterDetector(membership, base.raft_client, query_database=query_database),
         RetentionReconciler(status=status, query_database=query_database, propose=propose, clock=base.clock),
+        FindingsReporter(context, doctor.run_routine_checks),
     )
 
 

@@ -71,8 +71,11 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     old_keys: members.OldKeys = members.OldKeys()
 
 
-async def read_tables(context: NodeContext) -> DatabaseFacts:
-    """Read them. Without a database, the defaults are returned: its own check reports the reason."""
+async def read_tables(context: NodeContext, *, is_routine: bool = False) -> DatabaseFacts:
+    """Read them. Without a database, the defaults are returned: its own check reports the reason.
+
+    A routine check leaves out what can only be a warning, and takes long to find among many VMs.
+    """
     node, config = context.node, context.settings
     weakness = settings_token.find_weakness(config)
 
@@ -87,15 +90,9 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
             pool_directories=storage.pool_directories(reader, node),
             replication=_replication_facts(reader, node),
             replication_network=replication_network_facts(reader, node, config.replication_address),
-            failover=failover_facts(reader, host_stats.system_uuid()),
-            vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
-            vms_with_damaged_backups=backup_checks.vms_with_damage(reader),
-            vms_with_failed_backup_checks=backup_checks.vms_with_failed_checks(reader),
-            vms_with_failed_restore_tests=restore_tests.vms_with_failed_tests(reader),
-            vms_with_postponed_restore_tests=restore_tests.vms_with_postponed_tests(reader),
+            failover=_nested_node_facts(reader, host_stats.system_uuid()),
             failed_networks=tuple(facts.Network(name, why) for name, why in networks.network_problems(reader, node)),
             networks_without_dns=_networks_without_dns(reader, context),
-            oversized_firewalls=oversized_firewalls(reader),
             image_count=None if config.witness else len(files),
             missing_images=tuple(name for name, file in files if not context.image_path(file).exists()),
             unknown_images=tuple(
@@ -103,18 +100,7 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
                 for file in sorted(context.image_path("").glob("*.qcow2"))
                 if is_uuid(file.stem) and file.stem not in known
             ),
-            running_operations=tuple(
-                facts.RunningOperation(
-                    operation.id,
-                    operation.kind,
-                    operation.subject,
-                    operation.step,
-                    max(0, now_ms - operation.since_ms) // 60_000,
-                )
-                for operation in operations.running_operations(reader, node)
-            ),
             unreachable_nodes=nodes.unresponsive_nodes(reader),
-            late_policies=late_policies(reader),
             tokens_without_expiry=auth.tokens_without_expiry(reader, now_ms - _OLD_TOKEN_MS),
             token_weakness=weakness.text if weakness and settings_token.is_in_use(reader, config) else "",
             center_bind=centers.get_center(reader, node).bind,
@@ -124,10 +110,37 @@ async def read_tables(context: NodeContext) -> DatabaseFacts:
         )
 
     try:
-        tables: DatabaseFacts = await context.read(fetch)
+        if is_routine:
+            return await context.read(fetch)
+        tables = await context.read(lambda reader: _with_warnings(context, reader, fetch(reader)))
     except Problem:  # the database check reports the reason
         return DatabaseFacts()
     return msgspec.structs.replace(tables, oversized_user_data=await _oversized_user_data(context))
+
+
+def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) -> DatabaseFacts:
+    now_ms = context.log_clock.now_ms(reader.log_time_ms)
+    return msgspec.structs.replace(
+        tables,
+        vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
+        vms_with_damaged_backups=backup_checks.vms_with_damage(reader),
+        vms_with_failed_backup_checks=backup_checks.vms_with_failed_checks(reader),
+        vms_with_failed_restore_tests=restore_tests.vms_with_failed_tests(reader),
+        vms_with_postponed_restore_tests=restore_tests.vms_with_postponed_tests(reader),
+        oversized_firewalls=oversized_firewalls(reader),
+        late_policies=late_policies(reader),
+        running_operations=tuple(
+            facts.RunningOperation(
+                operation.id,
+                operation.kind,
+                operation.subject,
+                operation.step,
+                max(0, now_ms - operation.since_ms) // 60_000,
+            )
+            for operation in operations.running_operations(reader, context.node)
+        ),
+        failover=failover_facts(reader, host_stats.system_uuid()),
+    )
 
 
 async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:
@@ -170,13 +183,22 @@ def failover_facts(reader: Reader, system_uuid: str) -> facts.Failover | None:
     vms = [vm for vm in all_protections(reader) if vm.state not in ("stopped", "paused")]
     if not vms:
         return None
-    host = reader.one(
+    unprotected = tuple(vm.vm for vm in vms if vm.state != "protected")
+    hosted_by = _hosting_node(reader, system_uuid)
+    return facts.Failover(load_policy(reader).armed, len(vms) - len(unprotected), unprotected, hosted_by)
+
+
+def _nested_node_facts(reader: Reader, system_uuid: str) -> facts.Failover | None:
+    """Return the facts about failover only if this node is a VM of its own cluster."""
+    return failover_facts(reader, system_uuid) if _hosting_node(reader, system_uuid) else None
+
+
+def _hosting_node(reader: Reader, system_uuid: str) -> str:
+    node = reader.value(
         "SELECT node FROM vm WHERE id = ?1 UNION SELECT node FROM vm_foreign WHERE id = ?1 ORDER BY node",
         (system_uuid,),
     )
-    unprotected = tuple(vm.vm for vm in vms if vm.state != "protected")
-    hosted_by = nodes.node_name(reader, host["node"]) if host else ""
-    return facts.Failover(load_policy(reader).armed, len(vms) - len(unprotected), unprotected, hosted_by)
+    return nodes.node_name(reader, node) if node else ""
 
 
 def center_certificate_facts(reader: Reader, now_ms: int) -> facts.CenterCertificate | None:

@@ -17,7 +17,7 @@ from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Problem, Unauthenticated
 from girginosvm.core.settings import Settings
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.daemon.cluster.quorum import collect_quorum
+from girginosvm.daemon.cluster.quorum import build_quorum, collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
@@ -38,7 +38,7 @@ from girginosvm.daemon.diagnostics.probe_facts import fast_failover_facts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import checks, facts, requests
 from girginosvm.features.diagnostics.facts import Facts
-from girginosvm.features.diagnostics.responses import Diagnosis, Quorum
+from girginosvm.features.diagnostics.responses import Check, Diagnosis, Quorum
 from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.node import service as nodes
 from girginosvm.features.timestamps import rfc3339
@@ -54,6 +54,7 @@ from girginosvm.state.reader import Reader
 REQUESTS: Final = (requests.ShowQuorum, requests.ShowDoctor)
 _MAX_CHECKED_BYTES: Final = 512 * 1024 * 1024  # the pages of a larger database are not checked
 _MAX_CHECKED_EVENTS: Final = 20_000
+_DATABASE_CHECK_MS: Final = 6 * 3_600_000  # between two routine checks of an intact database
 _HOST_TIMEOUT_S: Final = 5.0
 _REMOTE_CLOCK_PRECISION_MS: Final = 500
 
@@ -75,6 +76,7 @@ class Doctor:
         self._tls_context = tls_context
         self._reconciler_errors = reconciler_errors
         self._diagnosis: asyncio.Task[Diagnosis] | None = None
+        self._database_due_ms = 0
 
     async def handle(self, request: AgentRequest, caller: Caller) -> Result:
         """Answer `doctor` or `quorum`."""
@@ -86,7 +88,9 @@ class Doctor:
         quorum = await self._collect_quorum(await self._membership.snapshot())
         return Result(value=quorum, index=quorum.applied_index)
 
-    async def _collect_quorum(self, snapshot: ClusterSnapshot) -> Quorum:
+    async def _collect_quorum(self, snapshot: ClusterSnapshot, *, probes_members: bool = True) -> Quorum:
+        if not probes_members:
+            return build_quorum(snapshot)
         has_vms = not (self._config.witness or self._config.fake_host)
         try:
             vm_counts = await self._context.read(nodes.vm_counts)
@@ -102,6 +106,10 @@ class Doctor:
             self._diagnosis = asyncio.create_task(self._diagnose())
             self._diagnosis.add_done_callback(self._on_diagnosis_done)
         return await asyncio.shield(self._diagnosis)
+
+    async def run_routine_checks(self) -> list[Check]:
+        """Run what can find a failure, cheaply enough for every minute in a large cluster. Warnings are incomplete."""
+        return checks.run_checks(await self._collect_facts(is_routine=True))
 
     def _on_diagnosis_done(self, task: asyncio.Task[Diagnosis]) -> None:
         self._diagnosis = None
@@ -119,16 +127,17 @@ class Doctor:
             checks=results,
         )
 
-    async def _collect_facts(self) -> Facts:
+    async def _collect_facts(self, *, is_routine: bool = False) -> Facts:
         """Collect everything. What cannot be examined is a fact too, and does not keep the rest from being examined."""
         now_ms = self._context.clock.wall_ms()
         snapshot = await self._membership.snapshot()
         status = snapshot.status
-        apis = {row.name: row.api for row in snapshot.view.rows if row.id != self._context.node and row.api}
+        peers = [row for row in snapshot.view.rows if not is_routine or row.id == snapshot.view.leader]
+        apis = {row.name: row.api for row in peers if row.id != self._context.node and row.api}
         quorum, database, tables, hypervisor, clock_offsets, orphan_domains = await asyncio.gather(
-            self._collect_quorum(snapshot),
-            self._check_database(),
-            read_tables(self._context),
+            self._collect_quorum(snapshot, probes_members=not is_routine),
+            self._check_database_if_due() if is_routine else self._check_database(),
+            read_tables(self._context, is_routine=is_routine),
             self._probe_hypervisor(),
             self._measure_clock_offsets(apis),
             self._find_orphan_domains(),
@@ -145,7 +154,7 @@ class Doctor:
             clock_offsets=clock_offsets,
             hypervisor=hypervisor,
             wrong_labels=await asyncio.to_thread(self._find_wrong_labels, tables.pool_directories),
-            shutdown_units=await shutdown_facts(self._config),
+            shutdown_units=None if is_routine else await shutdown_facts(self._config),
             file_check=file_check_facts(self._config, now_ms),
             orphan_domains=orphan_domains,
             log_ahead_ms=status.last_entry_timestamp_ms - now_ms if status else 0,
@@ -153,11 +162,11 @@ class Doctor:
             physical_disks=physical_disk_facts(self._context),
             certificates=certificate_facts(self._config.path("pki"), now_ms),
             center_certificate=tables.center_certificate,
-            center_backup=await center_backup_facts(self._context),
+            center_backup=None if is_routine else await center_backup_facts(self._context),
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
             ports=self._check_ports(status, tables.center_bind),
             pools=tables.pools,
-            replication=await self._check_replication(tables.replication),
+            replication=await self._check_replication(tables.replication, is_routine=is_routine),
             replication_network=tables.replication_network,
             failover=tables.failover,
             vms_missing_since_restore=tables.vms_missing_since_restore,
@@ -165,7 +174,7 @@ class Doctor:
             vms_with_failed_backup_checks=tables.vms_with_failed_backup_checks,
             vms_with_failed_restore_tests=tables.vms_with_failed_restore_tests,
             vms_with_postponed_restore_tests=tables.vms_with_postponed_restore_tests,
-            fast_failover=await fast_failover_facts(self._context),
+            fast_failover=None if is_routine else await fast_failover_facts(self._context),
             failed_networks=tables.failed_networks,
             networks_without_dns=tables.networks_without_dns,
             oversized_firewalls=tables.oversized_firewalls,
@@ -176,7 +185,7 @@ class Doctor:
             unknown_images=tables.unknown_images,
             running_operations=tables.running_operations,
             unreachable_nodes=list_unreachable_nodes(tables.unreachable_nodes, snapshot.view),
-            releases=await self._collect_releases(),
+            releases=None if is_routine else await self._collect_releases(),
             recovery_key=tables.recovery_key,
             old_keys=tables.old_keys.removed,
             old_keys_wait=tables.old_keys.waits,
@@ -195,6 +204,15 @@ class Doctor:
             return None
         by_node = {member.name: member.release for member in membership.members}
         return facts.Releases(by_node, membership.level, membership.level_said)
+
+    async def _check_database_if_due(self) -> facts.Database | None:
+        now_ms = self._context.clock.monotonic_ms()
+        if now_ms < self._database_due_ms:
+            return None
+        database = await self._check_database()
+        if not (database.error or database.event_log_error):
+            self._database_due_ms = now_ms + _DATABASE_CHECK_MS
+        return database
 
     async def _check_database(self) -> facts.Database:
         """Check pages and event log. Limited: what takes longer than a few seconds is reported as incomplete."""
@@ -230,12 +248,14 @@ class Doctor:
             return facts.Hypervisor("", "", "", "", f"libvirt did not respond within {_HOST_TIMEOUT_S:g} s")
         return facts.Hypervisor(host.libvirt, host.qemu, host.acceleration.value, host.acceleration_reason)
 
-    async def _check_replication(self, found: facts.Replication | None) -> facts.Replication | None:
+    async def _check_replication(
+        self, found: facts.Replication | None, *, is_routine: bool
+    ) -> facts.Replication | None:
         """Add what the host says about DRBD. A kernel that was updated may lack its module after the next boot."""
         if found is None:
             return None
         problem = await self._context.host.replicas.problem()
-        next_boot_problem = "" if self._config.fake_host else await kernel_module.find_next_boot_problem()
+        next_boot_problem = "" if is_routine or self._config.fake_host else await kernel_module.find_next_boot_problem()
         return msgspec.structs.replace(found, problem=problem, next_boot_problem=next_boot_problem)
 
     def _find_wrong_labels(self, pool_directories: Iterable[str]) -> tuple[facts.WrongLabel, ...] | None:
@@ -258,18 +278,22 @@ class Doctor:
             return None
         node = self._context.node
 
+        def load_own(reader: Reader) -> tuple[list[str], MovingVms]:
+            return reader.column("SELECT id FROM vm WHERE node = ?", (node,)), vms.vms_in_transit(reader, node)
+
         def load(reader: Reader) -> tuple[dict[str, VmLocation], str, MovingVms]:
-            return vms.vm_locations(reader), node, vms.vms_in_transit(reader, node)
+            return vms.vm_locations(reader, (each.id for each in domains)), node, vms.vms_in_transit(reader, node)
 
         try:
             # Read before and after: a VM that is created, moved or deleted meanwhile is no orphan.
-            before = await self._context.read(load)
+            own, moving = await self._context.read(load_own)
             async with asyncio.timeout(_HOST_TIMEOUT_S):
                 domains = await self._context.host.domains.observe()
             after = await self._context.read(load)
         except (Problem, TimeoutError):
             return None
-        earlier = {orphan.id for orphan in find_orphans(domains, *before)}
+        before = after[0] | dict.fromkeys(own, VmLocation(node, ""))
+        earlier = {orphan.id for orphan in find_orphans(domains, before, node, moving)}
         return tuple(
             facts.OrphanDomain(orphan.id, orphan.domain, orphan.is_running, orphan.expected_node)
             for orphan in find_orphans(domains, *after)

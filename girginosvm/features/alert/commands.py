@@ -80,7 +80,7 @@ class AcknowledgeAlert(Command, frozen=True, kw_only=True):
     status=201,
     levels=(3,),
     examples=(
-        'girginosvm alert silence --node node2 --for 2h --reason "new memory"',
+        'girginosvm alert silence --node node2 --for 2h --why "new memory"',
         "girginosvm alert silence --rule backup-overdue --vm web01 --for 7d",
         "girginosvm alert silence --all --for 30m",
     ),

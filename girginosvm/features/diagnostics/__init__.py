@@ -3,7 +3,12 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.diagnostics import requests, responses
+from girginosvm.core.texts.messages import register_messages
+from girginosvm.features.diagnostics import messages, requests, responses
+
+# A result can be a part of another message, such as an alert.
+register_messages("check", messages.MESSAGES)
+register_messages("advice", messages.ADVICE)
 
 MANIFEST: Final = Feature(
     name="diagnostics",

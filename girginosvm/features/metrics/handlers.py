@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Final, TypeVar
 
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.errors import HostError, Problem, Unavailable
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.metrics import history_files, requests
-from girginosvm.features.metrics.prometheus import format_metrics
+from girginosvm.features.metrics.prometheus import Gauge, format_gauge, format_metrics
 from girginosvm.features.metrics.requests import HostLoad, HostLoads, LoadHistory, NodeLoad, VmLoad, VmLoads
 from girginosvm.features.metrics.sampler import present_loads
+from girginosvm.features.metrics.states import cluster_gauges, own_gauges
 from girginosvm.features.node.service import node_name, stale_nodes
 from girginosvm.features.vm.queries import node_id_of
 from girginosvm.state.reader import Reader
@@ -109,19 +111,29 @@ async def _top(context: NodeContext, request: requests.ListVmLoad, actor: Actor)
 
 
 async def _export(context: NodeContext, request: requests.ExportMetrics, actor: Actor) -> str:
-    counters = await context.host.usage.read()
-    parts = await asyncio.to_thread(_format_all, context.node_name, await _own_vms(context), counters)
+    """Export what can be read: alerts and states matter most while libvirt does not answer."""
+    counters: dict[str, Counters] = {}
+    if not context.settings.witness:
+        with contextlib.suppress(HostError, TimeoutError):
+            async with asyncio.timeout(_TIMEOUT_S):
+                counters = await context.host.usage.read()
+    has_leader, is_leader = await asyncio.gather(context.has_leader(), context.is_leader())
+    gauges = own_gauges(context.node_name, has_leader=has_leader, is_leader=is_leader, has_counters=bool(counters))
+    if has_leader:
+        gauges += await context.read(lambda reader: cluster_gauges(reader, context.node, is_leader=is_leader))
+    parts = await asyncio.to_thread(_format_all, context.node_name, await _own_vms(context), counters, gauges)
     return "".join(parts)  # not in the thread: each thread's heap would stay as large as the text
 
 
-def _format_all(name: str, rows: list[Row], counters: dict[str, Counters]) -> list[str]:
-    """Format the counters of the host and of its VMs.
+def _format_all(name: str, rows: list[Row], counters: dict[str, Counters], gauges: list[Gauge]) -> list[str]:
+    """Format the counters of the host and of its VMs, and the gauges.
 
     Run this in a thread: it takes 0.1 s for 10,000 VMs, which is too long for the event loop.
     """
     node = {"node": name}
     vms = [(row | node, counters[row["id"]]) for row in rows if row["id"] in counters]
-    return [*format_metrics("node", [(node, counters[""])]), *format_metrics("vm", vms)]
+    host = [(node, counters[""])] if counters else []
+    return [*format_metrics("node", host), *format_metrics("vm", vms), *map(format_gauge, gauges)]
 
 
 HANDLERS: Final[dict[type, object]] = {

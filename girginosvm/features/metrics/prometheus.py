@@ -1,9 +1,9 @@
-"""Writes counters in the text format of Prometheus (version 0.0.4). Pure."""
+"""Writes counters and states in the text format of Prometheus (version 0.0.4). Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from girginosvm.core.host.vm_types import Counters
 
@@ -23,12 +23,31 @@ _CONTROL_CHARACTERS: Final = dict.fromkeys(map(chr, (*range(0x20), *range(0x7F, 
 _ESCAPES: Final = str.maketrans(_CONTROL_CHARACTERS | {"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
+class Gauge(NamedTuple):
+    """A metric with the labels and the value of each of its series. ``name`` is without the common prefix."""
+
+    name: str
+    description: str
+    series: list[tuple[dict[str, str], int]]
+
+
+def format_gauge(gauge: Gauge) -> str:
+    """Return the text of one metric."""
+    name = f"girginosvm_{gauge.name}"
+    lines = (f"{name}{{{_format_labels(labels)}}} {value}\n" for labels, value in gauge.series)
+    return f"# HELP {name} {gauge.description}\n# TYPE {name} gauge\n{''.join(lines)}"
+
+
+def _format_labels(labels: dict[str, str]) -> str:
+    return ",".join(f'{key}="{text.translate(_ESCAPES)}"' for key, text in labels.items())
+
+
 def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> Iterator[str]:
     """Yield the text of one metric after the other.
 
     ``kind`` is ``node`` or ``vm``. ``subjects`` has the labels and the counters of each node or VM.
     """
-    labels = [",".join(f'{key}="{text.translate(_ESCAPES)}"' for key, text in each.items()) for each, _ in subjects]
+    labels = [_format_labels(each) for each, _ in subjects]
     for suffix, field, divisor, description in _METRICS:
         name = f"girginosvm_{kind}_{suffix}"
         lines = [f"# HELP {name} {description}\n# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n"]

@@ -120,6 +120,7 @@ class ListHostLoad(AgentRequest, frozen=True, kw_only=True):
 
 @action("GET /metrics", permission="node.read", summary="Export the counters of this node for Prometheus")
 class ExportMetrics(StreamingRequest, frozen=True, kw_only=True):
-    """Of the host and its running VMs, in the text format of Prometheus. Scrape every node."""
+    """Of the host and its running VMs, in the text format of Prometheus, with the states of its VMs and of the quorum.
+    The leader adds the alerts, and the VMs of unreachable nodes. Scrape every node."""
 
     media_type = "text/plain"

@@ -274,6 +274,15 @@ def find_id(reader: Reader, text: str) -> str | None:
     return rows[0]["id"] if rows else None
 
 
+def states_on(reader: Reader, node: str) -> list[dict[str, str]]:
+    """Return ID, name, project, public state and desired state of each VM of a node that responds."""
+    return reader.all(
+        f"SELECT vm.id, vm.name, vm.project, {_STATE} AS state, vm.power AS desired FROM vm "
+        "LEFT JOIN vm_found found ON found.vm = vm.id WHERE vm.node = ? ORDER BY vm.name, vm.id",
+        ("[]", node),
+    )
+
+
 def node_id_of(reader: Reader, vm: str) -> str:
     """The id of a VM's node. Raises NotFound ``vm-missing``."""
     return get_vm(reader, vm).node

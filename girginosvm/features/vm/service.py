@@ -1,5 +1,7 @@
 """Looks up VMs and changes their desired state, for the commands of this and of other features."""
 
+from collections.abc import Iterable
+
 import msgspec
 
 from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
@@ -168,9 +170,13 @@ def _on_other_nodes(db: Reader | Tx, rows: list[_GroupMember], sql: str) -> list
     ]
 
 
-def vm_locations(reader: Reader) -> dict[str, VmLocation]:
-    """The node of every VM in the cluster, by VM id."""
-    rows = reader.all("SELECT vm.id, vm.node, node.name FROM vm LEFT JOIN node ON node.id = vm.node ORDER BY vm.id")
+def vm_locations(reader: Reader, vms: Iterable[str]) -> dict[str, VmLocation]:
+    """Return the node of each of these VMs that the cluster has, by VM id."""
+    rows = reader.all(
+        "SELECT vm.id, vm.node, node.name FROM vm LEFT JOIN node ON node.id = vm.node "
+        "WHERE vm.id IN (SELECT value FROM json_each(?)) ORDER BY vm.id",
+        (msgspec.json.encode(list(vms)).decode(),),
+    )
     return {row["id"]: VmLocation(row["node"], row["name"] or row["node"]) for row in rows}
 
 

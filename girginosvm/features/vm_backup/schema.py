@@ -83,4 +83,5 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(4, "CREATE INDEX vm_backup_damaged ON vm_backup (vm) WHERE damage <> '';", level=3),
 )

@@ -38,6 +38,7 @@ LEFT_OUT = {
         "ReleaseAddress",
     },
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
+    "alerts only tell of what is in the database": {"alert"},
     "it only reports the health of disks": {"storage_health"},
     "it only sends alerts; tests/unit/features/alert_channel has it": {"alert_channel"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},

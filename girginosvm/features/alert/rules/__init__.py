@@ -7,11 +7,13 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.alert.lifecycle import RuleSettings
-from girginosvm.features.alert.rules import backups, findings, nodes, storage, vms
+from girginosvm.features.alert.rules import backups, channels, findings, nodes, storage, updates, vms
 from girginosvm.features.alert.rules.rule import Rule
 from girginosvm.state.records import Database
 
-RULES: Final = {rule.name: rule for module in (nodes, findings, storage, vms, backups) for rule in module.RULES}
+RULES: Final = {
+    rule.name: rule for module in (nodes, findings, storage, vms, updates, backups, channels) for rule in module.RULES
+}
 
 
 def find_name(db: Database, text: str) -> str | None:

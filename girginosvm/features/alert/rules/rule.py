@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.alert.lifecycle import Cause, RuleSettings
 from girginosvm.features.alert.records import Severity
 from girginosvm.features.node import service as nodes
+from girginosvm.features.update_turns import nodes_in_turn
 from girginosvm.state.reader import Reader
 
 MINUTE_MS: Final = 60_000
@@ -51,7 +52,9 @@ class Situation:
         sql = (
             "SELECT node FROM node_cordon WHERE holder IN ('maintenance', 'drain') OR holder = 'shutdown' AND at_ms > ?"
         )
-        return frozenset(self.db.column(sql, (self.now_ms - RESTART_MS,)))
+        earliest_ms = self.now_ms - RESTART_MS
+        in_turn = [node for node, since_ms in nodes_in_turn(self.db).items() if since_ms > earliest_ms]
+        return frozenset(self.db.column(sql, (earliest_ms,)) + in_turn)
 
     def is_excused(self, node: str) -> bool:
         """Return whether a node is lost or expected to be away, which explains what is wrong on it."""

@@ -96,8 +96,9 @@ def test_subject_of_any_length_arrives_unchanged(word: str) -> None:
         assert Mail([], compose(settings, ID, message), 0).message["Subject"] == title
 
 
-async def test_text_of_an_alert_adds_no_header(send, server: MailServer) -> None:
-    for text in ("is down", HOSTILE):
+@pytest.mark.parametrize("hostile_text", [HOSTILE, HOSTILE.replace("ş", "s")], ids=["encoded", "ascii"])
+async def test_text_of_an_alert_adds_no_header(send, server: MailServer, hostile_text: str) -> None:
+    for text in ("is down", hostile_text):
         assert await send(server.fields, text=text) == Attempt()
     plain, hostile = server.mails
     assert (hostile.message.keys(), hostile.recipients) == (plain.message.keys(), plain.recipients)

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import Problem
 from girginosvm.core.ids import is_uuid
 from girginosvm.daemon.api import settings_token
+from girginosvm.features.alert_channel.records import ChannelHealth, channel_health
 from girginosvm.features.auth import service as auth
 from girginosvm.features.backup_check import records as backup_checks
 from girginosvm.features.backup_destination.records import current_key
@@ -64,6 +65,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     unreachable_nodes: tuple[str, ...] | None = None
     tokens_without_expiry: tuple[str, ...] | None = None
     late_policies: tuple[LatePolicy, ...] | None = None
+    alert_channels: tuple[ChannelHealth, ...] | None = None
     token_weakness: str = ""
     center_bind: str = ""
     center_certificate: facts.CenterCertificate | None = None
@@ -129,6 +131,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         vms_with_postponed_restore_tests=restore_tests.vms_with_postponed_tests(reader),
         oversized_firewalls=oversized_firewalls(reader),
         late_policies=late_policies(reader),
+        alert_channels=channel_health(reader, now_ms),
         running_operations=tuple(
             facts.RunningOperation(
                 operation.id,

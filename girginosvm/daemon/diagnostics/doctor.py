@@ -190,6 +190,7 @@ class Doctor:
             old_keys=tables.old_keys.removed,
             old_keys_wait=tables.old_keys.waits,
             late_policies=tables.late_policies,
+            alert_channels=tables.alert_channels,
             tokens_without_expiry=tables.tokens_without_expiry,
             token_weakness=tables.token_weakness,
             reconciler_errors=tuple(self._reconciler_errors()),

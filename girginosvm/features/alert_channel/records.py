@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
@@ -163,3 +163,21 @@ def count_undelivered(db: Database, channel: str, topic: Topic) -> int:
     AND ended_at_ms > (
       SELECT ifnull(max(created_at_ms), 0) FROM alert_delivery WHERE channel = ?1 AND topic = ?2 AND state = 'sent')"""
     return int(db.value(sql, (channel, topic)))
+
+
+class ChannelHealth(NamedTuple):
+    """What `doctor` needs to know about a channel."""
+
+    name: str
+    gets_alerts: bool
+    failing_minutes: int
+
+
+def channel_health(db: Database, now_ms: int) -> tuple[ChannelHealth, ...] | None:
+    """Return the health of all channels, or None at a feature level without channels."""
+    if not db.has_table("alert_channel"):
+        return None
+    return tuple(
+        ChannelHealth(row.name, row.kind != "heartbeat", max(0, now_ms - (row.failing_since_ms or now_ms)) // 60_000)
+        for row in all_channels(db)
+    )

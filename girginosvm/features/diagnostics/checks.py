@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.features.diagnostics import cluster_checks as cluster
 from girginosvm.features.diagnostics import node_checks as node
+from girginosvm.features.diagnostics.alert_channel_checks import check_alert_channels
 from girginosvm.features.diagnostics.backup_policy_checks import check_backup_policies
 from girginosvm.features.diagnostics.center_backup_checks import check_center_backup
 from girginosvm.features.diagnostics.facts import Facts
@@ -55,6 +56,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     cluster.check_releases,
     cluster.check_tokens,
     check_backup_policies,
+    check_alert_channels,
     node.check_reconcilers,
     node.check_settings,
 )

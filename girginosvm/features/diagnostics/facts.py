@@ -280,6 +280,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     releases: Releases | None = None
     # Name, number of overdue VMs, and whether the center is overdue. None: no backup policy is enabled.
     late_policies: tuple[tuple[str, int, bool], ...] | None = None
+    # Name, whether it gets alerts, and for how many minutes it has failed. None: the cluster cannot have channels yet.
+    alert_channels: tuple[tuple[str, bool, int], ...] | None = None
     tokens_without_expiry: tuple[str, ...] | None = None
     token_weakness: str = ""  # what is wrong with the administrator token of the settings
     reconciler_errors: tuple[str, ...] | None = None

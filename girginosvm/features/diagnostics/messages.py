@@ -79,6 +79,9 @@ MESSAGES: Final = {
     "center-backup.none": "the center has no backup",
     "center-backup.old": "the newest backup of the center is {days} days old",
     "center-backup.age": "the newest one is {hours} h old",
+    "channels.ok": "channels that alerts are sent to: {count}",
+    "channels.none": "there is no channel, so alerts are sent to nobody",
+    "channels.failing": "channel {name} has not worked for {minutes} min",
     "recovery-key.unconfirmed": "no copy of the recovery key is confirmed; without one, no backup can be restored "
     "after the cluster is lost",
     "recovery-key.known": "removed nodes still have the recovery key: {names}",
@@ -262,6 +265,8 @@ ADVICE: Final = {
     "nodes": "girginosvm node list; on these nodes: systemctl status girginosvm",
     "releases": "girginosvm membership status; upgrade the older nodes",
     "tokens": "if it is not used any more: girginosvm token revoke NAME",
+    "channels.none": "girginosvm alert channel add --help",
+    "channels.failing": "girginosvm alert channel test {name}",
     "policies.vms": "girginosvm backup status --filter policies={policy}",
     "policies.center": "girginosvm operation list --filter kind=backup.run",
     "tokens.weak": "create a new token for the programs that use it: girginosvm token create NAME --role admin; then: "

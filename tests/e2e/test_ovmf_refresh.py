@@ -42,7 +42,7 @@ def boot(node: LabNode, vm: str, *outputs: str) -> str:
 def test_guest_that_needs_its_boot_entry_boots_again_after_the_undo(node: LabNode) -> None:
     node("vm", "create", "old", "--image", "installer", *OPTIONS)
     wait_for_firmware(node, "old", "boot number 1")
-    node("vm", "snapshot", "create", "old", "before", "--memory")
+    node("vm", "snapshot", "create", "old", "--name", "before", "--memory")
     node("vm", "stop", "old", "--force")
     assert "old: has new UEFI variables" in node.run_text("run-script", "ovmf-refresh")
     assert boot(node, "old", "boot number", "failed to load") == "failed to load"
@@ -51,7 +51,7 @@ def test_guest_that_needs_its_boot_entry_boots_again_after_the_undo(node: LabNod
 
     # Saved memory has the variables of its time.
     node.run_text("run-script", "ovmf-refresh")
-    node("vm", "snapshot", "revert", "old", "before", "--yes")
+    node("vm", "snapshot", "revert", "old", "--name", "before", "--yes")
     node("vm", "stop", "old", "--force")
     assert boot(node, "old", "boot number 2", "failed to load") == "boot number 2"
 

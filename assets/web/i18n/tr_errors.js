@@ -1358,7 +1358,7 @@ export default {
   "the cluster of the backup is still running on {names}": "yedeğin ait olduğu küme hâlâ çalışıyor: {names}",
   "only root on the node itself can restore the center": "merkezi yalnızca düğümün kendisindeki root kullanıcısı geri yükleyebilir",
   "only root on the node itself can run a script": "bir betiği yalnızca düğümün kendisindeki root kullanıcısı çalıştırabilir",
-  "cannot change the UEFI variables of VM {name}: it is not stopped": "{name} sanal makinesinin UEFI değişkenleri değiştirilemez: makine durdurulmuş değil",
+  "cannot change the UEFI variables of VM {name}: it is not stopped": "{name} sanal makinesinin UEFI değişkenleri değiştirilemez: önce durdurulması gerekir",
   "VM {name} has no UEFI": "{name} sanal makinesi UEFI kullanmıyor",
   "VM {name} has a TPM; with new UEFI variables its disks may ask for their recovery keys": "{name} sanal makinesinde TPM var; UEFI değişkenleri yenilenince diskleri kurtarma anahtarlarını isteyebilir",
   "the node of VM {name} has no UEFI variables from before a reset": "{name} sanal makinesinin düğümünde sıfırlama öncesinden kalan UEFI değişkeni yok",

@@ -12,7 +12,7 @@ from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.disk_change import handlers as changes
-from girginosvm.features.guest import uefi_handler
+from girginosvm.features.guest import firmware
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
 from girginosvm.features.guest.network_reset import ResetNetworkTask
@@ -93,5 +93,5 @@ HANDLERS: Final[dict[type, object]] = {
     ResetNetworkTask: TaskHandler(_reset_network, undo=_remove_snapshot),
     AddSshKeysTask: TaskHandler(_add_ssh_keys),
     SetPasswordTask: TaskHandler(_set_password),
-    ResetUefiTask: uefi_handler.HANDLER,
+    ResetUefiTask: firmware.RESET_HANDLER,
 }

@@ -101,4 +101,4 @@ def _as_disk_error(work: TaskContext) -> Iterator[None]:
         raise disk_error("uefi-variables-unusable", str(work.node.takeover_path(work.vm.id)), error) from error
 
 
-HANDLER: Final = TaskHandler(_reset, undo=_put_back)
+RESET_HANDLER: Final = TaskHandler(_reset, undo=_put_back)

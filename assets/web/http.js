@@ -116,7 +116,7 @@ const encodeHeader = (text) => (/^[\x20-\x7e]*$/.test(text) ? text : encodeURICo
 export const hasNoIdempotencyKey = (path) =>
   /^\/v1\/(auth\/|admin\/|witness$|selftest$|cluster\/recover$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
   /^\/v1\/(backup-keys\/show|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
-  /^\/v1\/(vms\/[^/]+\/console|alert-channels\/[^/]+\/test)$/.test(path);
+  /^\/v1\/(vms\/[^/]+\/console|alert-channels\/[^/]+\/test|update\/bundles)$/.test(path);
 
 /** Send a command. Sent twice with the same `key`, it runs once. `why` is stored in the event log. */
 export async function send(method, path, body = {}, key = newKey(), why = "") {
@@ -156,9 +156,8 @@ export function uploadFile(path, file, progress, key = newKey()) {
       }
     };
     request.open("POST", path);
-    for (const [name, value] of Object.entries(
-      headers({ "Content-Type": "application/octet-stream", "Idempotency-Key": key }),
-    ))
+    const keyHeader = hasNoIdempotencyKey(path) ? {} : { "Idempotency-Key": key };
+    for (const [name, value] of Object.entries(headers({ "Content-Type": "application/octet-stream", ...keyHeader })))
       request.setRequestHeader(name, value);
     request.upload.addEventListener("progress", (event) => progress(event.total ? event.loaded / event.total : 0));
     request.addEventListener("load", () =>

@@ -108,6 +108,7 @@ const LISTS_BY_TABLE = {
   expected_vm: ["restored"],
   alert: ["alerts"],
   alert_silence: ["alerts"],
+  alert_rule: [],
   alert_channel: [],
   storage_health: [],
   update_run: [],
@@ -273,6 +274,8 @@ async function reloadRow(name, id) {
 
 function handleChange({ index = 0, tables = [], events = [] }) {
   stream.index = Math.max(stream.index, index);
+  // A higher feature level brings tables that could not be read before.
+  if (events.some((event) => event.kind === "cluster.level-raised")) return reloadAll();
   const names = new Set(tables.flatMap((table) => LISTS_BY_TABLE[table] ?? []));
   if (events.length) names.add("events");
   if (names.has("protections")) names.add("outages");

@@ -2362,7 +2362,7 @@ export default {
   "need.alerts": "{n} active alerts",
   "need.alerts.one": "1 active alert",
   "need.alerts.handled": "acknowledged, silenced or about to end",
-  "alerts.tab.all": "Current",
+  "alerts.tab.all": "All alerts",
   "alerts.tab.silences": "Silences",
   "alerts.tab.rules": "Rules",
   "alerts.tab.channels": "Channels",
@@ -2638,4 +2638,5 @@ export default {
   "checked.files": "Installed files",
   "op.vm.uefi-reset": "Change the UEFI variables of {name}",
   "done.vm.uefi-reset": "The UEFI variables of {name} were changed.",
+  "update.level": "The cluster works at feature level {n}.",
 };

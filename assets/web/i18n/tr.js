@@ -2362,7 +2362,7 @@ export default {
   "need.alerts": "{n} etkin alarm",
   "need.alerts.one": "1 etkin alarm",
   "need.alerts.handled": "üstlenilmiş, susturulmuş ya da bitmek üzere",
-  "alerts.tab.all": "Güncel",
+  "alerts.tab.all": "Tüm alarmlar",
   "alerts.tab.silences": "Susturmalar",
   "alerts.tab.rules": "Kurallar",
   "alerts.tab.channels": "Kanallar",
@@ -2638,4 +2638,5 @@ export default {
   "checked.files": "Kurulu dosyalar",
   "op.vm.uefi-reset": "{name}: UEFI değişkenlerini değiştirme",
   "done.vm.uefi-reset": "{name} sanal makinesinin UEFI değişkenleri değiştirildi.",
+  "update.level": "Küme {n}. özellik düzeyinde çalışıyor.",
 };

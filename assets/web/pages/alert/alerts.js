@@ -27,7 +27,7 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "vm") return to("machines", object, ...(/backup|verify|restore/.test(rule) ? ["backups"] : []));
   if (resource === "pool") return to("storage", object.split("/").pop());
   if (resource === "disk") return to("storage", "health", node || object.split("/")[0]);
-  if (resource === "update" || rule.startsWith("update")) return to("updates");
+  if (resource === "update") return to("updates");
   if (resource === "channel") return to("alerts", "channels");
   // A witness has no page of its own.
   if (resource === "node" && node) return to("nodes", node);
@@ -61,7 +61,11 @@ function activeLine(alert) {
         [t("alert.began"), " ", time(alert.since)],
         onNode(alert),
         alert.repeats > 0 && t("alert.repeats", { n: number(alert.repeats) }),
-        alert.acknowledged_by && [t("alert.acknowledged", { name: alert.acknowledged_by }), " ", time(alert.acknowledged_at)],
+        alert.acknowledged_by && [
+          t("alert.acknowledged", { name: alert.acknowledged_by }),
+          " ",
+          time(alert.acknowledged_at),
+        ],
         alert.silenced_until && t("alert.silenced", { time: dateTime(alert.silenced_until) }),
       ),
     ],
@@ -73,19 +77,15 @@ function activeLine(alert) {
 }
 
 const endedLine = (alert) =>
-  line(
-    objectLink(alert),
-    tag(alert.rule),
-    [
-      serverText(alert.said, alert.text, "secondary"),
-      detail(
-        [t("alert.ended"), " ", time(alert.ended_at)],
-        t("alert.lasted", { time: duration((Date.parse(alert.ended_at) - Date.parse(alert.since)) / 1000) }),
-        severityText(alert.severity),
-        onNode(alert),
-      ),
-    ],
-  );
+  line(objectLink(alert), tag(alert.rule), [
+    serverText(alert.said, alert.text, "secondary"),
+    detail(
+      [t("alert.ended"), " ", time(alert.ended_at)],
+      t("alert.lasted", { time: duration((Date.parse(alert.ended_at) - Date.parse(alert.since)) / 1000) }),
+      severityText(alert.severity),
+      onNode(alert),
+    ),
+  ]);
 
 const withRest = (lines, hasMore, command) =>
   hasMore ? [...lines, h("li", { class: "muted" }, t("alerts.more"), h("code", {}, command))] : lines;
@@ -118,7 +118,8 @@ export function alertsPage() {
       path: path({ sort: "severity", limit: MAX_ACTIVE }, ...ofRule),
       tables: TABLES,
       title: rule ? t("alerts.of-rule", { rule }) : t("alerts.active"),
-      lines: (alerts, hasMore) => withRest(alerts.toSorted(byUrgency).map(activeLine), hasMore, "girginosvm alert list"),
+      lines: (alerts, hasMore) =>
+        withRest(alerts.toSorted(byUrgency).map(activeLine), hasMore, "girginosvm alert list"),
       emptyText: t("alerts.none"),
       button: () => rule && h("a", { class: "btn compact", href: to("alerts") }, t("filter.clear")),
     }),

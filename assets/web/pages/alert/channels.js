@@ -17,7 +17,14 @@ import { alertPage } from "./alert_frame.js";
 import { channelForm, FIELDS_BY_KIND, formatText } from "./channel_form.js";
 
 // The states of channels and of their messages, as those of the panel.
-const MARKS = { ok: "healthy", failing: "failed", unused: "unknown", sent: "done", pending: "working", failed: "failed" };
+const MARKS = {
+  ok: "healthy",
+  failing: "failed",
+  unused: "unknown",
+  sent: "done",
+  pending: "working",
+  failed: "failed",
+};
 
 const kindText = (kind) => t(`channel.kind.${kind}`);
 const mark = (state) => stateMark(MARKS[state], t(`channel.state.${state}`));

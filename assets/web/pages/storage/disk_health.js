@@ -33,7 +33,10 @@ function links(kind, place, names, isHere = () => true) {
   const rows = [...rowsOf(kind).values()].filter((row) => names.includes(row.name) && isHere(row));
   return names.flatMap((name, n) => {
     const matches = rows.filter((row) => row.name === name);
-    return [n ? ", " : "", matches.length === 1 ? h("a", { class: "link", href: to(place, matches[0].id) }, name) : name];
+    return [
+      n ? ", " : "",
+      matches.length === 1 ? h("a", { class: "link", href: to(place, matches[0].id) }, name) : name,
+    ];
   });
 }
 
@@ -89,7 +92,10 @@ function content({ verdict, parts }, node, scanButton) {
   const [problems, others] = [parts.filter(isProblem), parts.filter((part) => !isProblem(part))];
   const [oldest] = parts.flatMap((part) => part.at || []).sort();
   const title = t(`diskhealth.verdict.${verdict}`);
-  const buttons = [scanButton, node && h("a", { class: "btn compact", href: to("storage", "health") }, t("diskhealth.all"))];
+  const buttons = [
+    scanButton,
+    node && h("a", { class: "btn compact", href: to("storage", "health") }, t("diskhealth.all")),
+  ];
   return [
     statusNote(
       statusKind(MARKS[verdict]),
@@ -97,10 +103,18 @@ function content({ verdict, parts }, node, scanButton) {
       oldest ? [t("diskhealth.scanned"), " ", time(oldest)] : "",
       h("div", { class: "btns" }, buttons),
     ),
-    problems.length > 0 && section(t("over.needs"), problems.map((part) => partLine(part, isOfCluster))),
+    problems.length > 0 &&
+      section(
+        t("over.needs"),
+        problems.map((part) => partLine(part, isOfCluster)),
+      ),
     isOfCluster
       ? section(t("place.nodes"), byNode.map(nodeLine))
-      : others.length > 0 && section(t("diskhealth.sound"), others.map((part) => partLine(part, false))),
+      : others.length > 0 &&
+        section(
+          t("diskhealth.sound"),
+          others.map((part) => partLine(part, false)),
+        ),
   ].filter(Boolean);
 }
 
@@ -135,7 +149,13 @@ function healthView(node) {
   // The names become links once these lists are loaded; after that `changed` has the changed rows.
   const stops = [live.end, ...["vms", "pools"].map((kind) => watch(kind, (changed) => changed.size || draw()))];
   return {
-    element: h("div", { class: "loaded-list" }, error.box, body, h("p", { class: "muted small pad" }, t("diskhealth.note"))),
+    element: h(
+      "div",
+      { class: "loaded-list" },
+      error.box,
+      body,
+      h("p", { class: "muted small pad" }, t("diskhealth.note")),
+    ),
     end: () => stops.forEach((stop) => stop()),
   };
 }

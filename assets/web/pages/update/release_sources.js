@@ -83,7 +83,7 @@ export function releaseSources() {
   function draw() {
     const offers = isUpdating ? [] : [...(checked?.newer_releases ?? []), ...(uploaded ? [uploaded] : [])];
     const lines = [
-      line(t("update.installed"), installedOf(status).map(tag), detail(t("fact.level", { n: status.level }))),
+      line(t("update.installed"), installedOf(status).map(tag), detail(t("update.level", { n: status.level }))),
       ...offers.map(offerLine),
       mirrorLine(),
     ];

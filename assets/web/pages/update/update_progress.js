@@ -60,7 +60,8 @@ export function updateNote(status) {
     "",
     serverText(status.why_said, status.why),
     code && h("p", {}, t("update.stopped.say"), " ", h("a", help, t("documentation.more"))),
-    heldUntil && h("p", {}, t("update.held", { ...releasesOf(status), time: dateTime(heldUntil), level: status.level })),
+    heldUntil &&
+      h("p", {}, t("update.held", { ...releasesOf(status), time: dateTime(heldUntil), level: status.level })),
     isOpen(status) && status.state !== "installed" && meter(status.nodes),
     detail(
       [t("alert.began"), " ", time(status.started_at)],

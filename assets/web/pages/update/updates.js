@@ -7,8 +7,8 @@ import { statusNote } from "../../components/status_note.js";
 import { t } from "../../i18n.js";
 import { isUpgraded } from "../../lazy_modules.js";
 import { stream, watchStream } from "../../store.js";
-import { isOpen, nodesSection, updateNote } from "./update_progress.js";
 import { releaseSources } from "./release_sources.js";
+import { isOpen, nodesSection, updateNote } from "./update_progress.js";
 
 const TABLES = ["update_run", "update_node", "update_mirror", "node_release", "node_away", "member"];
 

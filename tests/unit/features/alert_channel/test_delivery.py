@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from itertools import pairwise
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -15,9 +16,10 @@ from girginosvm.features.alert_channel import plan
 from girginosvm.features.alert_channel.commands import MAX_CHANNELS, RemoveAlertChannel, StoreAlertChannel
 from girginosvm.features.alert_channel.deliveries import MAX_ENDED, MAX_PENDING, Attempt, ReportAlertChannel
 from girginosvm.features.alert_channel.queries import ListAlertDeliveries, ShowAlertChannel
-from girginosvm.features.alert_channel.records import get_channel
+from girginosvm.features.alert_channel.records import channel_health, get_channel
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.diagnostics.alert_channel_checks import check_alert_channels
 from tests.support.alert_channels import EMAIL, HEARTBEAT, WEBHOOK, add_channel, end_alerts, start_alerts
 from tests.support.feature_engine import Engine
 
@@ -260,6 +262,22 @@ def test_restore_of_the_center_sends_nothing_old_and_no_heartbeat_until_it_is_co
     node.engine.run(ConfirmRestore(confirm=True))
     node.pass_time(60)
     assert len(node.sent_to("alive")) == 1
+
+
+def test_doctor_warns_of_a_channel_after_ten_minutes_and_only_points_out_that_there_is_none(node) -> None:
+    def findings() -> list[tuple[str, str]]:
+        facts = SimpleNamespace(alert_channels=channel_health(node.engine.reader, node.wall_ms()))
+        return [(check.state, check.says) for check in check_alert_channels(facts)]
+
+    add_channel(node.engine, "alive", **HEARTBEAT)
+    assert findings() == [("ok", "there is no channel, so alerts are sent to nobody")]
+    add_channel(node.engine, "hook", **WEBHOOK)
+    node.result = lambda sent: DOWN if sent.channel == "hook" else Attempt()
+    start_alerts(node.engine, ["a"])
+    node.pass_time(600)
+    assert findings() == [("ok", "channels that alerts are sent to: 1")]
+    node.pass_time(60)
+    assert findings() == [("warn", "channel hook has not worked for 10 min")]
 
 
 def test_names_revisions_and_the_number_of_channels_are_checked(engine: Engine) -> None:

@@ -130,8 +130,6 @@ class NodeContext:
         self.open_probes = open_probes
         # The nodes that have failed by the fast rule, with the ms of their silence. ``liveness`` keeps it current.
         self.silent_nodes: dict[str, int] = {}
-        # The VMs that have crashed and are started again. ``vm`` adds them; ``alert`` reports and removes them.
-        self.crashed_vms: set[str] = set()
         self.own_takeovers = OwnTakeovers(clock)
         # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
         self.selftest_lock = asyncio.Lock()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.alert.commands import AcknowledgeAlert, ChangeAlertRule, EndSilence, SilenceAlerts
 from girginosvm.features.alert.lifecycle import Cause, RuleSettings
-from girginosvm.features.alert.reports import DoctorFinding, ReportCauses, ReportCrashes, ReportFindings, TidyAlerts
+from girginosvm.features.alert.reports import DoctorFinding, ReportCauses, ReportFindings, TidyAlerts
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import ADA, LogRecorder
 
@@ -21,7 +21,6 @@ def record_alerts(log: LogRecorder) -> None:
 
     texts = {"message": Message("check.libvirt.away"), "advice": Message("advice.libvirt")}
     log.run(ReportFindings(node=NODE, findings=(DoctorFinding(name="libvirt", code="libvirt.away", **texts),)))
-    log.run(ReportCrashes(node=NODE, vms=tuple(log.engine.reader.column("SELECT id FROM vm ORDER BY id LIMIT 1"))))
     log.run(ChangeAlertRule(rule="doctor", delay="1s", severity="warning"), actor=ADA)
     log.expect_refusal("alert-invalid", SilenceAlerts(duration="1h"))
     silence = log.run(SilenceAlerts(duration="1h", node=NODE), actor=ADA, reason="repair")["id"]

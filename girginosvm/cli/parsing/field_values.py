@@ -57,7 +57,7 @@ def _convert(field: CommandField, text: str) -> Any:
         return parse_duration_s(text)
     if field_type == "int":
         return parse_whole_number(text)
-    if field["flag"] == "rule":
+    if (field["name"], field["flag"]) == ("rules", "rule"):
         return _parse_rule(text)
     if field_type == "json":
         import json  # rarely needed

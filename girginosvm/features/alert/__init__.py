@@ -8,9 +8,9 @@ from girginosvm.features.alert import commands, queries, reports, rules, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.alert.reconciler import AlertReconciler, CrashReporter  # only the agent needs them
+    from girginosvm.features.alert.reconciler import AlertReconciler  # only the agent needs it
 
-    return AlertReconciler(context), CrashReporter(context)
+    return (AlertReconciler(context),)
 
 
 MANIFEST: Final = Feature(
@@ -33,7 +33,6 @@ MANIFEST: Final = Feature(
         reports.ReportCauses,
         reports.TidyAlerts,
         reports.ReportFindings,
-        reports.ReportCrashes,
     ),
     schema=schema.CHANGES,
     admin_permissions=("alert.configure",),

@@ -1,4 +1,4 @@
-"""The leader evaluates each rule at its interval and reports what has changed. Each node reports its crashed VMs."""
+"""The leader evaluates each rule at its interval and reports what has changed."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 from girginosvm.features.alert.evaluation import Evaluation, evaluate
 from girginosvm.features.alert.lifecycle import RuleSettings
-from girginosvm.features.alert.reports import MAX_CHANGES, ReportCrashes, TidyAlerts, needs_tidying
+from girginosvm.features.alert.reports import TidyAlerts, needs_tidying
 from girginosvm.features.alert.rules import RULES, settings_of
 from girginosvm.features.alert.rules.rule import Rule, Situation
 from girginosvm.features.context import NodeContext
@@ -22,7 +22,7 @@ class AlertReconciler:
     """Remembers only when each rule is due. A new leader evaluates all of them, and continues the same alerts."""
 
     name = "alert"
-    watched_tables = ("node_away", "alert_rule", "alert_silence", "doctor_finding")
+    watched_tables = ("node_away", "alert_rule", "alert_silence", "doctor_finding", "vm_crash")
     resync_s = 10.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -67,23 +67,3 @@ class AlertReconciler:
     def _evaluate(self, rule: Rule, reader: Reader) -> Evaluation:
         now_ms = self._context.log_clock.now_ms(reader.log_time_ms)
         return evaluate(Situation(reader, now_ms, self._context.cluster), rule)
-
-
-class CrashReporter:
-    """Reports the crashes that this node has seen. Without a quorum they wait in its memory."""
-
-    name = "crash-report"
-    watched_tables = ()
-    resync_s = 60.0
-
-    def __init__(self, context: NodeContext) -> None:
-        self._context = context
-
-    async def reconcile(self, queue: WorkQueue) -> float | None:
-        """Send the crashes, or drop them at a feature level that has no alerts."""
-        context = self._context
-        while vms := tuple(sorted(context.crashed_vms)[:MAX_CHANGES]):
-            if await context.read(lambda reader: reader.has_table("vm_crash")):
-                await context.propose(ReportCrashes(node=context.node, vms=vms))
-            context.crashed_vms.difference_update(vms)
-        return None

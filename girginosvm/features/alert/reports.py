@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
-from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.alert import lifecycle
 from girginosvm.features.alert.lifecycle import MAX_VALUE_LENGTH, Cause, RuleSettings
@@ -214,26 +214,3 @@ class ReportFindings(Command, frozen=True, kw_only=True):
                 ),
             )
         return {"findings": len(self.findings)}
-
-
-@action(
-    "POST /v1/nodes/{node}/crashes",
-    permission="alert.report",
-    summary="Report VMs that have crashed",
-    audit="report crashes of VMs on node {node}",
-    response=_Answer,
-    levels=(3,),
-)
-class ReportCrashes(Command, frozen=True, kw_only=True):
-    """A node starts such a VM again at once, so the reports of its state do not show the crash."""
-
-    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
-    vms: Annotated[tuple[_Short, ...], field("IDs of the VMs.", max_length=MAX_CHANGES)]
-
-    def apply(self, tx: Tx) -> _Answer:
-        nodes.require_own_node(tx, self.node)
-        for vm in self.vms:
-            if name := tx.value("SELECT name FROM vm WHERE id = ? AND node = ?", (vm, self.node)):
-                tx.execute("INSERT OR REPLACE INTO vm_crash VALUES (?, ?)", (vm, tx.log_time_ms))
-                tx.event("vm.crashed", "vm", vm, event_text("vm.crashed.bare", name=name))
-        return {"vms": len(self.vms)}

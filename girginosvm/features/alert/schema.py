@@ -45,6 +45,10 @@ CREATE TABLE doctor_finding (
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER vm_crashed AFTER INSERT ON vm_found
+WHEN new.state = 'crashed' AND EXISTS (SELECT 1 FROM vm WHERE id = new.vm AND power = 'on') BEGIN
+  INSERT OR REPLACE INTO vm_crash VALUES (new.vm, new.at_ms);
+END;
 """,
         level=3,
     ),

@@ -36,7 +36,7 @@ FROM vm_found f CROSS JOIN vm ON vm.id = f.vm
 WHERE (f.state = 'crashed' OR f.state <> 'running' AND f.problem_code <> '' OR f.reason IN ('ioerror', ?))
   AND f.generation > 0 AND vm.power = 'on' AND vm.doomed = '' AND vm.id NOT IN ({TEMPORARY_VMS})
 ORDER BY vm.name, vm.id"""
-_CRASHED: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, c.at_ms, f.state = 'crashed' AS is_explained
+_CRASHED: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, c.at_ms, f.state <> 'running' AS is_explained
 FROM vm_crash c CROSS JOIN vm ON vm.id = c.vm JOIN vm_found f ON f.vm = vm.id
 WHERE c.at_ms > ? AND vm.id NOT IN ({TEMPORARY_VMS}) ORDER BY vm.name, vm.id"""
 # DRBD gives a connection up when it finds that both copies were written. ``other`` is the standby node.

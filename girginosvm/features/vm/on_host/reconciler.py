@@ -77,12 +77,6 @@ def _task_subject(vm: DesiredVm) -> str:
     return f"{vm.id} task"
 
 
-def _has_crashed(vm: DesiredVm, domain: ObservedDomain | None) -> bool:
-    """Return whether a guest that should run has crashed, and the cluster does not know that."""
-    is_crashed = domain is not None and domain.power is PowerState.CRASHED
-    return is_crashed and vm.power == "on" and vm.reported_state in ("running", "paused")
-
-
 def _seed_inputs(vm: DesiredVm) -> object:
     return vm.options.instance, vm.name, [nic.mac for nic in vm.nics]
 
@@ -287,9 +281,6 @@ class VmReconciler:
         last = steps[-1]
         problem = self._overdue(vm, last, observed.now_ms)
         if len(steps) > 1:
-            if _has_crashed(vm, observed.domain):
-                self._context.crashed_vms.add(vm.id)
-                self._context.trigger("crash-report")
             run = partial(self._run_steps, vm, observed.domain, steps)
             queue.submit(vm.id, run if vm.task is None else partial(self._task_executor.run_beside, vm, run))
         elif isinstance(last, plans.Wait):

@@ -6,10 +6,9 @@ from girginosvm.core.errors import Problem
 from girginosvm.features.alert import commands, rules
 from girginosvm.features.alert.commands import AcknowledgeAlert, ChangeAlertRule, EndSilence, SilenceAlerts
 from girginosvm.features.alert.queries import ListAlertRules, ListSilences
-from girginosvm.features.alert.reports import ReportCrashes
 from tests.support.alert_watch import MINUTE_S
 from tests.support.member_records import FIRST, SECOND, THIRD
-from tests.support.replica_records import run_vm
+from tests.support.replica_records import report_vm, run_vm
 
 START, END = ("start", "node-unreachable", "first"), ("end", "node-unreachable", "first")
 
@@ -47,7 +46,9 @@ async def test_acknowledgement_names_its_user_and_can_be_taken_back(engine, watc
 async def test_silence_holds_back_only_what_it_matches_until_it_expires(engine, watch, choice, sent):
     vms = {name: run_vm(engine, name, node=SECOND) for name in ("web", "db")}
     engine.run(SilenceAlerts(duration="5m", **choice | ({"vm": vms["web"]} if "vm" in choice else {})))
-    engine.run(ReportCrashes(node=SECOND, vms=tuple(vms.values())), node=SECOND)
+    for vm in vms.values():
+        report_vm(engine, vm, "crashed")
+        report_vm(engine, vm)
     watch.set_away(FIRST)
     await watch.wait(4 * MINUTE_S)
     assert sorted(name for _, _, name in watch.notices()) == sent

@@ -181,7 +181,6 @@ async def test_nothing_is_sent_below_feature_level_3(tmp_path):
     engine.close()
 
 
-@pytest.mark.parametrize("report", [reports.ReportFindings(node=FIRST), reports.ReportCrashes(node=FIRST, vms=())])
-def test_node_cannot_report_for_another(watch, report):
+def test_node_cannot_report_the_findings_of_another(watch):
     with pytest.raises(WrongNode):
-        watch.engine.run(report, node=SECOND)
+        watch.engine.run(reports.ReportFindings(node=FIRST), node=SECOND)

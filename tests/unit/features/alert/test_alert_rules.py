@@ -4,7 +4,6 @@ import pytest
 
 from girginosvm.core.parsing.units import GIB
 from girginosvm.daemon.reconcilers.doctor_findings import to_findings
-from girginosvm.features.alert.reconciler import CrashReporter
 from girginosvm.features.alert.reports import ReportFindings
 from girginosvm.features.alert.service import last_position
 from girginosvm.features.center.certificate_commands import RemoveCertificate, StoreCertificate
@@ -24,7 +23,6 @@ from girginosvm.features.update.reports import AdvanceUpdate, StartUpdate
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import StopVm
 from tests.support.alert_watch import DAY_S, HOUR_S, MINUTE_S
-from tests.support.feature_reconciler import run_round
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.node_records import add_pool
 from tests.support.replica_records import protect, report_copy, report_vm, run_vm
@@ -196,12 +194,12 @@ async def test_guest_that_shuts_itself_down_raises_nothing(engine, watch):
 
 
 async def test_vm_that_crashes_again_and_again_has_one_alert(engine, watch):
-    vm = run_vm(engine, "web", node=watch.context.node)
+    vm = run_vm(engine, "web")
     for _ in range(3):
-        watch.context.crashed_vms.add(vm)
-        await run_round(CrashReporter(watch.context))
+        report_vm(engine, vm, "crashed")
+        report_vm(engine, vm)
         await assert_only(watch, "vm-crashed", "web", "has crashed", within_s=10 * MINUTE_S)
-    assert (len(watch.notices()), engine.event_texts("vm.crashed")) == (1, ["VM web crashed"] * 3)
+    assert len(watch.notices()) == 1
     await assert_all_end(watch)
 
 

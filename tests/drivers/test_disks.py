@@ -3,7 +3,6 @@ LVM. The tests are the steps of one story, since the real host takes long to sta
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -16,7 +15,10 @@ from tests.support.feature_engine import Engine
 from tests.support.lab.disk_host import DiskHost
 from tests.support.lab.kernel_host import KernelHosts
 
-_DRBD_ON_LOOP = """
+_MORE_VOLUMES = """
+vgcreate wide /dev/vdb /dev/vdc
+lvcreate --size 8M --name second wide /dev/vdc
+lvcreate --virtualsize 8M --name sparse data-vg/thin
 modprobe --all loop drbd
 truncate -s 16M "$0/replica.raw"
 loop=$(losetup --find --show "$0/replica.raw")
@@ -55,6 +57,23 @@ def bench(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield Bench(node, hardware)
 
 
+async def check_tracing(host: DiskHost, fast: str) -> None:
+    """Volumes are traced through LVM, DRBD and loop devices."""
+    host.run("sh", "-ec", _MORE_VOLUMES, fast, timeout=180)
+    order = ScanOrder(("/dev/wide", THIN), ("/dev/drbd7", "/dev/wide/second", "/dev/data-vg/sparse", "/dev/a/b"))
+    places = (await host.scan(order)).places
+    mirror = set(map(host.name_of, ("BRAVO", "CHARLIE")))
+    assert {path: set(place.disks) for path, place in places.items()} == {
+        "/dev/drbd7": {host.name_of("ALPHA")},
+        "/dev/wide": {"vdb", "vdc"},
+        "/dev/wide/second": {"vdc"},
+        THIN: mirror,
+        "/dev/data-vg/sparse": mirror,
+        "/dev/a/b": set(),
+    }
+    assert places[THIN].space.metadata_percent > 0
+
+
 async def test_healthy_disks_have_their_pools_and_vms(bench: Bench) -> None:
     health = await bench.node.check()
     assert (health.verdict, problems(health)) == ("ok", {})
@@ -67,6 +86,7 @@ async def test_healthy_disks_have_their_pools_and_vms(bench: Bench) -> None:
     if isinstance(bench.hardware, DiskHost):  # ATA, which needs other rights than NVMe
         assert (part_of(health, "ECHO").smart.passed, part_of(health, "ECHO").smart.reallocated_sectors) == (True, 0)
         assert part_of(health, "thin").size_bytes == 32 << 20
+        await check_tracing(bench.hardware, bench.node.context.host_path(FAST))
 
 
 async def test_critical_warning_io_error_and_failed_member_are_failures(bench: Bench) -> None:
@@ -111,24 +131,3 @@ async def test_disk_that_vanishes_from_under_a_pool_is_a_failure(bench: Bench) -
     alpha = part_of(health, "ALPHA")
     assert (alpha.state, alpha.findings, alpha.pools, alpha.vms) == ("fail", ["missing"], ["fast"], ["web"])
     assert "device-lost" in part_of(health, "fast").findings
-
-
-@pytest.mark.soak
-def test_volumes_are_traced_through_lvm_drbd_and_loop_devices() -> None:
-    with real_host(FAST) as host:
-        host.run("sh", "-ec", _DRBD_ON_LOOP, FAST)
-        host.run("vgcreate", "wide", "/dev/vdb", "/dev/vdc")
-        host.run("lvcreate", "--size", "8M", "--name", "second", "wide", "/dev/vdc")
-        host.run("lvcreate", "--virtualsize", "8M", "--name", "sparse", "data-vg/thin")
-        order = ScanOrder(("/dev/wide", THIN), ("/dev/drbd7", "/dev/wide/second", "/dev/data-vg/sparse", "/dev/a/b"))
-        places = asyncio.run(host.scan(order)).places
-        mirror = tuple(sorted(map(host.name_of, ("BRAVO", "CHARLIE"))))
-        assert {path: tuple(sorted(place.disks)) for path, place in places.items()} == {
-            "/dev/drbd7": (host.name_of("ALPHA"),),
-            "/dev/wide": ("vdb", "vdc"),
-            "/dev/wide/second": ("vdc",),
-            THIN: mirror,
-            "/dev/data-vg/sparse": mirror,
-            "/dev/a/b": (),
-        }
-        assert places[THIN].space.metadata_percent > 0

@@ -74,6 +74,8 @@ def candidates(words: Sequence[str], names: Callable[[str], list[str]]) -> list[
         completions = _next_words(plain, current)
     elif current.startswith("-"):
         completions = _flags(command)
+        for other in subcommands(_COMMANDS, str(command["name"]).split()):  # an option can be a part of a name
+            completions += [(word, str(other["summary"])) for word in str(other["name"]).split()[name_length:]]
     else:
         completions = _values(command, previous, plain[name_length:], names)
     return [(word, text) for word, text in completions if word.startswith(current)]

@@ -22,5 +22,5 @@ class ShowStorageHealth(AgentRequest, frozen=True, kw_only=True):
 
     node: Annotated[str, field("Only this node or witness.", max_length=63)] = ""
     max_age_s: Annotated[
-        int, field("Accept a scan that is at most this many seconds old.", flag="max-age", ge=0, le=600)
+        int, field("Accept a scan that is at most this old.", flag="max-age", unit="seconds", ge=0, le=600)
     ] = 0

@@ -17,6 +17,9 @@ from tests.support.stand_in_workers import StandInWorkers
 
 _RESTART_S = 2
 
+# Reconcilers that only measure the host, and use its files.
+_LEFT_OUT = ("metrics", "storage_health")
+
 
 class Node:
     """It has another ``id`` and ``cluster`` after a join."""
@@ -123,4 +126,4 @@ class Node:
         async with asyncio.TaskGroup() as group:
             for without_quorum in (True, False):
                 reconcilers = feature_reconcilers(REGISTRY, context, without_quorum=without_quorum)
-                controllers.start(group, [each for each in reconcilers if each.name != "metrics"])  # it reads /proc
+                controllers.start(group, [each for each in reconcilers if each.name not in _LEFT_OUT])

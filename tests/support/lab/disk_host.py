@@ -27,20 +27,20 @@ _BAD_SECTOR = 400_000  # in no partition and in no array
 _PARTITION = struct.pack("<4xB3xII", 0x83, 2048, 262_144)
 _BUILD_STORAGE = """
 fast=$1 alpha=$2 bravo=$3 charlie=$4
+until [ -e /dev/${alpha}p1 ] && [ -e /dev/sda ]; do sleep 0.2; done
 mke2fs -q -t ext4 -E nodiscard /dev/${alpha}p1
 mkdir -p "$fast"
 mount /dev/${alpha}p1 "$fast"
 mdadm --create /dev/md0 --run --level 1 --raid-devices 2 --size 64M --assume-clean --bitmap none \\
     /dev/$bravo /dev/$charlie
-lvm <<END
 vgcreate data-vg /dev/md0
 lvcreate --type thin-pool --size 32M --poolmetadataspare n --name thin data-vg
-END
 """
 _START_SYSTEMD = """
 printf '#!/bin/sh\\ncd %s\\nexec %s -B -m girginosvm "$@"\\n' "$1" "$2" >/usr/bin/girginosvm
 chmod +x /usr/bin/girginosvm
 mkdir -p /run/units
+systemd-id128 new >/etc/machine-id
 cd "$1/packaging/rpm"
 for unit in girginosvm-disks.socket girginosvm-disks@.service; do
     sed 's/^\\[Unit\\]/&\\nDefaultDependencies=no/; /^RuntimeMaxSec/d
@@ -51,7 +51,10 @@ mount --make-rshared /
 container=lab SYSTEMD_UNIT_PATH=/run/units SYSTEMD_GENERATOR_PATH=/run/none setsid \\
     unshare --pid --fork --mount-proc --propagation slave \\
     /lib/systemd/systemd --unit=girginosvm-disks.socket --log-target=kmsg </dev/null >/run/scan.log 2>&1 &
-until [ -S /run/girginosvm/disks.sock ]; do sleep 0.2; done
+until [ -S /run/girginosvm/disks.sock ]; do
+    kill -0 $! || { cat /run/scan.log; dmesg | tail; exit 1; }
+    sleep 0.2
+done
 """
 _ASK = """
 import _socket, os
@@ -89,8 +92,8 @@ class DiskHost(KernelHost):
 
     def name_of(self, serial: str) -> str:
         """Wait for an NVMe disk, and return its name."""
-        script = "until [ -e $0/nvme/*/nvme*n1/size ]; do sleep 0.2; done; echo $0/nvme/*/nvme*n1"
-        return self.run("sh", "-c", script, _pci_device(serial)).stdout.strip().rpartition("/")[2]
+        script = 'until grep -sl "^$0" /sys/block/nvme?n1/device/serial | grep .; do sleep 0.2; done'
+        return self.run("sh", "-c", script, serial).stdout.split("/")[3]
 
     def set_critical_warning(self, serial: str, bits: int) -> None:
         arguments = {"path": serial, "property": "smart_critical_warning", "value": bits}

@@ -137,10 +137,11 @@ class QuorumWatch:
 
     async def _save(self) -> None:
         outage = self._outage
-        if outage is None:
-            await asyncio.to_thread(self._path.unlink, missing_ok=True)
-        else:
-            await asyncio.to_thread(
-                replace_file, self._path, msgspec.json.encode(outage), failpoint_name="outage.rename"
-            )
+        await asyncio.to_thread(self._write, outage)
         self._saved = outage
+
+    def _write(self, outage: Outage | None) -> None:
+        if outage is None:
+            self._path.unlink(missing_ok=True)
+        else:
+            replace_file(self._path, msgspec.json.encode(outage), failpoint_name="outage.rename")

@@ -1246,7 +1246,7 @@ export default {
   "checked.operations": "İşlemler",
   "checked.nodes": "Düğümler",
   "checked.releases": "Sürümler",
-  "checked.alert-channels": "Bildirim kanalları",
+  "checked.alert-channels": "Alarm kanalları",
   "checked.backup-policies": "Yedekleme ilkeleri",
   "checked.tokens": "API belirteçleri",
   "checked.work": "Arka plan görevleri",

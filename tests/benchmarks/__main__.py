@@ -2,7 +2,7 @@
 some of them.
 
 The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move`,
-`failover`, `warm` and `backup` start real VMs.
+`failover`, `warm`, `backup` and `update` start real VMs.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from tests.benchmarks import (
     result_table,
     single_node_commits,
     startup,
+    update,
     vm_backup,
     vm_boot,
     vm_changes,
@@ -61,6 +62,7 @@ BENCHMARKS = {
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
     "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs; a frozen guest",
+    "update": "an update of three hosts, beside the same by hand; a failed update; the alert for a lost node",
 }
 
 
@@ -105,6 +107,7 @@ def main() -> int:
             ("backup", vm_backup),
             ("backup", center_backup),
             ("backup", frozen_guest),
+            ("update", update),
         ):
             if name in selected:
                 module.measure()

@@ -249,3 +249,17 @@ def test_host_does_not_return_to_a_release_that_cannot_read_its_database(host: U
     assert (result.state, result.step, "the database has feature level" in result.reason) == ("failed", "return", True)
     assert versions(host.releases) == (BROKEN, OLD)
     assert host.run("systemctl", "is-active", "girginosvm-raft").stdout == "active\n"
+
+
+@pytest.mark.lab
+@pytest.mark.soak
+def test_agent_keeps_running_if_the_new_guard_does_not_start(host: UpdateHost) -> None:
+    """Protected VMs keep their network only while one of the two runs."""
+    folder = host.files / "etc/systemd/system/girginosvm-guard.service.d"
+    folder.mkdir()
+    (folder / "fail.conf").write_text(f"[Service]\nExecStartPre=test ! -e /usr/libexec/girginosvm/only-in-{NEW}\n")
+    before = [host.main_process(unit) for unit in ("girginosvm", "girginosvm-raft")]
+    result = carry_out(host.releases, "install", NEW, bundle_path(NEW))
+    assert (result.state, "girginosvm-guard does not start" in result.reason) == ("returned", True), result
+    assert [host.main_process(unit) for unit in ("girginosvm", "girginosvm-raft")] == before
+    assert (host.intact_release(), host.main_process("girginosvm-guard") > 0) == (OLD, True)

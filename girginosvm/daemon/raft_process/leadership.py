@@ -41,11 +41,11 @@ async def hand_over_before_stop(raft: ClusterNode, clock: Clock, log: Logger) ->
     remaining = set(status.voters) & set(status.connected) - {status.member}
     if not successor or 2 * len(remaining) <= len(status.voters):
         return
-    log.info("raft.hands-over", to=successor, reason="this node stops")
     raft.transfer_leadership(successor)
     deadline_ms = clock.monotonic_ms() + _HAND_OVER_LIMIT_MS
     while raft.status().leader in ("", status.member) and clock.monotonic_ms() < deadline_ms:  # noqa: ASYNC110
         await asyncio.sleep(_HAND_OVER_POLL_S)
+    log.info("raft.hands-over", to=successor, reason="this node stops", succeeded=raft.status().leader == successor)
 
 
 class LeadershipMonitor:

@@ -68,6 +68,8 @@ class MessageHandler:
         parts.snapshots.sender.on_disconnected(peer)
         core.on_disconnected(peer, voter=peer in core.voters)
         parts.read_requests.on_disconnected(peer)
+        if peer == self._leadership.transferred_from:
+            self._leadership.transferred_from = ""  # it has handed over to stop, and may lead again when it is back
         if process_gone and peer == core.leader and not core.is_leader:
             parts.election.on_leader_connection_reset(now_ms)
 

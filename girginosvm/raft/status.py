@@ -57,7 +57,7 @@ class Status(msgspec.Struct, frozen=True):
     # to voters without a leader, because they ask each other for pre-votes. Other members get messages from none.
     silent_ms: dict[str, int] = {}
     leader_silent_ms: int | None = 0  # time without a message from a leader; 0 on the leader, None if there was none
-    transferred_from: str = ""  # leader only: the member that transferred leadership to it
+    transferred_from: str = ""  # leader only: the member that transferred leadership to it, until that disconnects
     election_rank: int = 0  # how suitable this node is as leader: 0 is best, 2 is last
     journal: JournalStatus = JournalStatus()
     # The following three include changes that are not committed.

@@ -187,6 +187,8 @@ def test_transferred_from_names_the_previous_leader(harness: NodeHarness) -> Non
     harness.receive("n3", 2, VoteResponse(2))
     harness.settle()
     assert (status_of(harness).role, status_of(harness).transferred_from) == ("leader", "n2")
+    harness.step(PeerDisconnected("n2", process_gone=True))
+    assert (status_of(harness).role, status_of(harness).transferred_from) == ("leader", "")
 
 
 def test_transferred_from_is_empty_after_an_election(harness: NodeHarness) -> None:

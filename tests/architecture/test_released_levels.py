@@ -40,7 +40,7 @@ def test_released_level_has_the_schema_changes_of_its_release(release: str) -> N
 
 
 def test_each_earlier_release_is_listed() -> None:
-    recorded = {path.name.removesuffix(".json") for path in (Path(__file__).parents[1] / "golden/data").iterdir()}
+    recorded = {path.stem for path in (Path(__file__).parents[1] / "golden/log").glob("*.log")}
     assert recorded - {__version__} <= set(RELEASED)
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from girginosvm.features.center_backup.reports import ReportCenterBackup
 from girginosvm.features.update import commands
 from girginosvm.features.update.records import node_updates
+from tests.support.center_archives import archive_facts
 from tests.support.log_recorder import LogRecorder
 from tests.support.update_records import OLD, START, advance, pass_checks, report, take_turns
 
@@ -17,6 +19,8 @@ def record_updates(log: LogRecorder) -> None:
     node = node_updates(engine.reader)[0].node
     advance(engine, "enroll")
     advance(engine, "back-up", node)
+    (backup,) = engine.rows("SELECT id, name FROM center_backup WHERE state = 'running'")
+    log.run(ReportCenterBackup(backup=backup["id"], state="running", archive=archive_facts(backup["name"])), node=node)
     pass_checks(engine)
     advance(engine, "turn", node)
     report(engine, node, "working", step="install")

@@ -31,6 +31,11 @@ _FIRST_PASSES: Final = 12
 _FIRST_INTERVAL_S: Final = 5.0
 
 
+def catch_up_id(sha256: str) -> str:
+    """Return the ID under which a host's update service installs this bundle without a turn."""
+    return f"catch-up-{sha256}"
+
+
 class _Node(msgspec.Struct, frozen=True):
     id: str
     state: str = ""
@@ -86,7 +91,7 @@ class CatchUpReconciler:
         return bool(status.state == "confirmed" and has_part and is_valid and is_newer(status.to_release, installed))
 
     async def _install(self, node: str, status: _Status) -> None:
-        context, request_id = self._context, f"catch-up-{status.sha256}"
+        context, request_id = self._context, catch_up_id(status.sha256)
         if await context.releases.result(request_id) is None:
             if await bundles.find(context, status.sha256) is None:
                 chunks = bundles.from_node(context, node, status.sha256)

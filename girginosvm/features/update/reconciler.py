@@ -17,6 +17,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.update import bundles, plan
+from girginosvm.features.update.catch_up import catch_up_id
 from girginosvm.features.update.copying import fetch_bundle
 from girginosvm.features.update.facts import load_nodes
 from girginosvm.features.update.handlers import unhealthy_error
@@ -99,8 +100,9 @@ class _Part:
 
     async def _check(self) -> Literal["ready", "done"]:
         context, update = self._context, self._update
-        while (last := await context.releases.result(self._turn_id)) and last.state == "running":  # noqa: ASYNC110
-            await asyncio.sleep(_POLL_S)  # a turn that the leader has given up
+        # The host may still be installing: in a turn that the leader has given up, or without a turn.
+        for earlier in (self._turn_id, catch_up_id(update.sha256)):
+            await self._follow(earlier)
         if await self._has_goal():
             return "done"
         if not self._row.is_rollback:

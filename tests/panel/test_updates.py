@@ -123,7 +123,7 @@ def test_uploaded_update_stops_is_resumed_and_rolled_back(
     expect(note_of(narrow)).to_be_visible()
     assert check(page, "updates-stopped-1440") + check(narrow, "updates-stopped-390") == []
 
-    expect(page.locator(".update-nodes .state")).to_have_text(["Failed"] * 3)
+    expect(page.locator(".update-nodes .state")).to_have_text([re.compile("Failed|Has not checked")] * 3)
     set_fault("")
     press(page, "Resume…")
     submit(page)

@@ -4,8 +4,8 @@ import { stream, watchStream } from "../store.js";
 
 /**
  * Request `path` now, when one of the database's `tables` changes, and when the connection returns after a failure.
- * `show(answer)` is called for each answer that differs from the last one, and `fail(problem)` for each failure. Changes
- * during a request cause one more. Returns {load(path), end()}.
+ * `show(answer)` is called for each answer that differs from the last one, and `fail(problem)` for each failure.
+ * Changes during a request cause one more. Returns {load(path), end()}.
  */
 export function liveAnswer(path, tables, show, fail) {
   let [lastRequest, shown] = [0, ""];

@@ -2639,4 +2639,5 @@ export default {
   "op.vm.uefi-reset": "Change the UEFI variables of {name}",
   "done.vm.uefi-reset": "The UEFI variables of {name} were changed.",
   "update.level": "The cluster works at feature level {n}.",
+  "update.node.idle": "Has not checked the release yet",
 };

@@ -2639,4 +2639,5 @@ export default {
   "op.vm.uefi-reset": "{name}: UEFI değişkenlerini değiştirme",
   "done.vm.uefi-reset": "{name} sanal makinesinin UEFI değişkenleri değiştirildi.",
   "update.level": "Küme {n}. özellik düzeyinde çalışıyor.",
+  "update.node.idle": "Sürümü henüz denetlemedi",
 };

@@ -10,8 +10,8 @@ import { form } from "./form.js";
  * `action`: its name in /v1/schema. `fixed`: values that the user does not choose; `shown`: other texts for them on the
  * command line. `formOptions`: as in `form`. `adjust(values)`: the values to send. `isReady(values)`:
  * whether they change something. `done(answer, values)` is called after the request. `alsoWatch`: a list in the store
- * that the notes and `isReady` depend on. `extraFields`: schemas of fields that the action does not have; `adjust` takes
- * them out again, except `why`, which goes to the event log. `others` are those of `confirm`.
+ * that the notes and `isReady` depend on. `extraFields`: schemas of fields that the action does not have. They
+ * are not in the body; `why` goes to the event log. `others` are those of `confirm`.
  */
 export async function actionDialog({
   action,

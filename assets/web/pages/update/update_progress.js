@@ -15,7 +15,14 @@ import { changeButton } from "../vm/vm_dialog.js";
 
 const RUNNING = ["checking", "installing"];
 const SHAPES = { checking: "work", installing: "work", stopped: "fault", installed: "attn", abandoned: "stop" };
-const NODE_MARKS = { pending: "working", ready: "waiting", turn: "working", done: "done", failed: "failed" };
+const NODE_MARKS = {
+  idle: "waiting",
+  pending: "working",
+  ready: "waiting",
+  turn: "working",
+  done: "done",
+  failed: "failed",
+};
 
 /** Whether the last update has not ended, so that no other one can begin. */
 export const isOpen = ({ state }) => [...RUNNING, "stopped", "installed"].includes(state);
@@ -88,11 +95,16 @@ function nodeLine(node, isInUpdate) {
   );
 }
 
+/** A node as it is shown. Its row keeps its last state when the update no longer acts on it. */
+function asShown(node, { state }) {
+  if (state === "abandoned" && node.state !== "turn") return { ...node, state: "" };
+  const isIdle = node.state === "pending" && (state === "stopped" || !node.reachable);
+  return isIdle ? { ...node, state: "idle", step: "" } : node;
+}
+
 /** Each node with its release, and what it does in the update. */
 export function nodesSection(status) {
-  // An abandoned update leaves the states of its nodes behind, but nothing follows from them.
-  const stateOf = (node) => (status.state === "abandoned" && node.state !== "turn" ? "" : node.state);
-  const lines = status.nodes.map((node) => nodeLine({ ...node, state: stateOf(node) }, isOpen(status)));
+  const lines = status.nodes.map((node) => nodeLine(asShown(node, status), isOpen(status)));
   const element = section(t("place.nodes"), lines);
   element.classList.add("update-nodes");
   return element;

@@ -13,6 +13,7 @@ import tempfile
 from pathlib import Path
 
 from tests.benchmarks import (
+    alert_rules,
     center_backup,
     cluster_load,
     compiled_build,
@@ -53,6 +54,7 @@ BENCHMARKS = {
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
+    "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
     "boot": "boot time of a real VM",
     "login": "from vm create to the login prompt, beside virt-install",
     "snapshot": "snapshots and the console of a real VM",
@@ -96,6 +98,7 @@ def main() -> int:
         if {"start", "lists", "crowd"} & set(selected):
             measure_on_node(folder / "node", selected)
         for name, module in (
+            ("alerts", alert_rules),
             ("boot", vm_boot),
             ("login", vm_login),
             ("snapshot", vm_changes),

@@ -29,6 +29,7 @@ TABLES_LEFT_OUT = {
     "its standby node is in the old cluster": {"restore_replication"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
+    "alerts stay in the old cluster": {"vm_crash"},
     "the count of resets begins again": {"guest_reset"},
     "a scan of the destination finds its backups again": {"vm_backup", "backup_run", "restore_test_status"},
     "the firewall comes with the rules of its groups": {"security_group_use"},

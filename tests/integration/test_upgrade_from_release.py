@@ -1,4 +1,4 @@
-"""A cluster of the real release 0.2.0 is upgraded as ``docs/upgrade.md`` says, while a protected VM runs."""
+"""Three nodes of the real release 0.2.0 are upgraded as ``docs/upgrade.md`` says, with writes and a protected VM."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from girginosvm.hypervisor.fake.probes import silence_path
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.integration.test_center_certificate import run_cli
 from tests.integration.test_replicas import count_reported_voters, lose_power, resource_of
-from tests.integration.test_upgrade import have_equal_state, releases
+from tests.integration.test_upgrade import Writer, have_equal_state, releases, token_names
 from tests.support import old_release
 from tests.support.node_cluster import StartNode, membership, start_voters, wait_for_voters
 from tests.support.node_processes import Node, create_qcow2
@@ -25,21 +25,26 @@ from tests.support.vm_pair import host_of, power_of, request_until_accepted, run
 OLD_RULES = {"dead_after_ms": 0, "lease_wait_ms": 20_000, "reserve": "none"}
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("order", "down_s"),
-    [("n1 n3 n2", 0), ("n2 n3 n1", 0), ("n2 n1 n3", 25)],
-    ids=["own-node-first", "standby-node-first", "services-down-for-longer-than-stale-after"],
+    [
+        pytest.param("n1 n3 n2", 0, id="own-node-first"),
+        pytest.param("n2 n3 n1", 0, id="standby-node-first", marks=pytest.mark.soak),
+        pytest.param("n2 n1 n3", 25, id="services-down-for-longer-than-stale-after", marks=pytest.mark.soak),
+    ],
 )
 def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
-    start_node: StartNode, tmp_path: Path, order: str, down_s: int
+    request: pytest.FixtureRequest, start_node: StartNode, tmp_path: Path, order: str, down_s: int
 ) -> None:
     """The VM runs on n1, and n2 is its standby node."""
     nodes = start_voters(partial(start_node, prefix=old_release.unpack_old_release(tmp_path / "old")), 3)
     expected = dict.fromkeys(nodes, (old_release.RELEASE, old_release.LEVEL))
     vm = _run_protected_vm(nodes)
     before = _domain_events(nodes["n1"])
+    writer = Writer(lambda number: nodes[f"n{number % 3 + 1}"])
+    request.addfinalizer(writer.end)
     for name in order.split():
+        writer.wait_for_writes(nodes[name])
         assert membership(nodes[name])["level"] == old_release.LEVEL
         nodes[name].stop()
         time.sleep(down_s)
@@ -56,7 +61,10 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
         node.wait_until(lambda node=node: count_reported_voters(node) == 3, "the leader's report of the voters")
     _wait_for_protection(nodes, vm)
     third = nodes["n3"]
+    writer.wait_for_writes(third)
+    writer.end()
     third.wait_until(lambda: have_equal_state(list(nodes.values())), "all three to be equal")
+    assert token_names(third) >= set(writer.acknowledged)
     assert _domain_events(nodes["n1"]) == before
     assert third.call("GET", "/v1/ha/summary")["failovers"] == 0
     assert _rules(third) == OLD_RULES

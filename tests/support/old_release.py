@@ -1,4 +1,4 @@
-"""Unpacks release 0.2.0 from the history of the repository, to run it beside this release on fake hosts."""
+"""Unpacks release 0.2.0 from the history of the repository, to run it beside this release."""
 
 from __future__ import annotations
 
@@ -32,13 +32,18 @@ _FAKE_DRIVER_CHANGES = {
 }
 
 
-def unpack_old_release(directory: Path) -> list[str]:
-    """Unpack the release into a new directory, and return the ``prefix`` with which a ``Node`` runs it."""
+def unpack_source(directory: Path) -> None:
+    """Unpack the release into a new directory, unchanged."""
     directory.mkdir()
     command = ["git", "archive", COMMIT, "girginosvm", "assets", "docs"]
     archive = subprocess.run(command, cwd=REPO, capture_output=True, check=False)
     assert archive.returncode == 0, f"this needs a clone with the whole history: {archive.stderr.decode()}"
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+
+
+def unpack_old_release(directory: Path) -> list[str]:
+    """Unpack the release into a new directory, and return the ``prefix`` with which a ``Node`` runs it."""
+    unpack_source(directory)
     shutil.copy(REPO / FAKES / "replica_link.py", directory / FAKES)
     driver = directory / FAKES / "replicas.py"
     source = driver.read_text()

@@ -1,7 +1,7 @@
 """Turns the result of a streamed query into compressed JSON.
 
 The read transaction ends before the answer is sent, so a slow client does not keep the database's write-ahead log from
-being emptied. Compressed, the answer takes about a twentieth of the memory.
+being emptied. Compressed, the answer takes a small part of the memory.
 """
 
 from __future__ import annotations

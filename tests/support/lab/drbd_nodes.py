@@ -32,6 +32,11 @@ cd "$4"
 PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m girginosvm agent --dev >/var/log/girginosvm.log 2>&1 </dev/null &
 echo $! >/run/girginosvm.pid
 """
+STOP = """
+session=$(cat /run/girginosvm.pid)
+kill "$session"
+while pgrep --session "$session" --runstates D,R,S >/dev/null; do sleep 0.2; done
+"""
 
 
 class DrbdNode:
@@ -40,6 +45,7 @@ class DrbdNode:
     host: KernelHost | LabHost
     kernel: KernelHost
     root: Path
+    source = CHECKOUT  # the directory with the release that an emulated node runs
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
         """Send a request to the API. Returns the answer, or an empty one while the service starts."""
@@ -85,7 +91,17 @@ class EmulatedNode(DrbdNode):
     def boot(self) -> None:
         """Turn the host on, with girginosvm."""
         self.host.start()
-        self.host.run("sh", "-ec", START, "sh", QEMU_CONF, self.host.address, self.host.name, CHECKOUT, sys.executable)
+        self._start_services()
+
+    def upgrade(self) -> None:
+        """End the processes of girginosvm, and start those of this checkout."""
+        self.host.run("sh", "-ec", STOP, timeout=180)
+        self.source = CHECKOUT
+        self._start_services()
+
+    def _start_services(self) -> None:
+        values = (QEMU_CONF, self.host.address, self.host.name, self.source, sys.executable)
+        self.host.run("sh", "-ec", START, "sh", *values)
 
     def log(self) -> str:
         """The end of girginosvm's log, and of the kernel's."""

@@ -27,18 +27,22 @@ _TIMEOUT_S = 240
 class KernelCluster(Startable):
     """The nodes from h1 on, and a witness on the switch. ``api`` is that of the witness, which is not emulated."""
 
-    def __init__(self, kind: type[DrbdNode] = SplitNode, *, node_count: int = 2) -> None:
+    def __init__(self, kind: type[DrbdNode] = SplitNode, *, node_count: int = 2, source: Path = CHECKOUT) -> None:
+        self._source = source
         self._state = Path(tempfile.mkdtemp(prefix="gvm-drbd-", dir="/var/tmp"))
         self._state.chmod(0o711)
         self.switch = ReplicationSwitch(self._state / "switch")
         self.nodes = {f"h{number}": kind(self._state, self.switch, number) for number in range(1, node_count + 1)}
+        for node in self.nodes.values():
+            node.source = source
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
         self._witness: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         # Without it, each process would spend half a minute on compiling in an emulated host.
-        compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)
+        for source in {CHECKOUT, self._source}:
+            compileall.compile_dir(source / "girginosvm", quiet=1)
         self.switch.start()
         with ThreadPoolExecutor() as threads:
             list(threads.map(lambda node: node.boot(), self.nodes.values()))
@@ -97,14 +101,22 @@ class KernelCluster(Startable):
             raise LabError(f"{path}: {operation['problem']}")
         return answer
 
+    def upgrade_witness(self) -> None:
+        """End the processes of the witness, and start those of this checkout."""
+        assert self._witness is not None
+        self._witness.terminate()
+        self._witness.wait()
+        self._source = CHECKOUT
+        self._start_witness()
+
     def _start_witness(self) -> None:
         etc = self._witness_root / "etc/girginosvm"
-        etc.mkdir(parents=True)
+        etc.mkdir(parents=True, exist_ok=True)
         (etc / "girginosvm.toml").write_text(f'address = "{SWITCH_ADDRESS}"\nnode_name = "witness"\nwitness = true\n')
         argv = (sys.executable, "-m", "girginosvm", "agent", "--dev", "--root", str(self._witness_root))
-        with (self._witness_root / "log").open("wb") as log:
+        with (self._witness_root / "log").open("ab") as log:
             self._witness = subprocess.Popen(
-                self.switch.command_inside(*argv), cwd=CHECKOUT, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                self.switch.command_inside(*argv), cwd=self._source, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         wait_until(lambda: "members" in self._call_witness("GET", "/v1/membership"), 60, "the witness")
 

@@ -2554,7 +2554,7 @@ export default {
   "update.check": "Check for updates",
   "update.checking": "Checking…",
   "update.current": "No newer release",
-  "update.here": "serves this page",
+  "update.here": "(serves this page)",
   "update.away": "{node}, which serves this page, does not answer.",
   "update.away.say": "That is expected while it restarts in its turn. The update goes on, and this page continues by itself.",
   "update.is.checking": "Update from {old} to {new}: the nodes check the release, and the center is backed up.",

@@ -2554,7 +2554,7 @@ export default {
   "update.check": "Güncellemeleri denetle",
   "update.checking": "Denetleniyor…",
   "update.current": "Daha yeni sürüm yok",
-  "update.here": "bu sayfayı sunuyor",
+  "update.here": "(bu sayfayı sunuyor)",
   "update.away": "Bu sayfayı sunan {node} yanıt vermiyor.",
   "update.away.say": "Sırası gelip yeniden başlarken bu beklenen bir durumdur. Güncelleme sürer, bu sayfa da kendiliğinden devam eder.",
   "update.is.checking": "{old} → {new} güncellemesi: düğümler sürümü denetliyor ve merkez yedekleniyor.",

@@ -27,6 +27,9 @@ export function updatesPage() {
     replaceKeepingFocus(progress, [updateNote(status)].filter(Boolean));
     sources.show(status, isOpen(status));
     replaceKeepingFocus(nodes, [nodesSection(status)]);
+    // The nodes come first while they have something to do.
+    const [first, second] = isOpen(status) ? [nodes, sources.element] : [sources.element, nodes];
+    if (body.firstChild !== first) body.append(second);
     followNode();
   }
 

@@ -28,6 +28,8 @@ TURN_LIMIT_MS: Final = 20 * _MINUTE_MS
 WAIT_LIMIT_MS: Final = 60 * _MINUTE_MS
 # A backup that takes longer is ended by the restart, and begins again after it.
 BACKUP_PATIENCE_MS: Final = 2 * _MINUTE_MS
+# A node that has passed its check and is unreachable now may only be restarting. The update ends without it after this.
+RETURN_PATIENCE_MS: Final = _MINUTE_MS
 _MAX_NAMES: Final = 3
 
 
@@ -100,7 +102,8 @@ def _decide(update: Update, facts: Facts, idle_ms: int) -> Step:
         return _back_up(update, facts)
     if ready := [node for node in reachable if node.state == "ready"]:
         return _next_turns(ready, facts, waits_for_backups=idle_ms < BACKUP_PATIENCE_MS)
-    return Step("finish" if update.state == "installing" else "wait")
+    may_return = idle_ms < RETURN_PATIENCE_MS and any(node.state == "ready" for node in facts.nodes)
+    return Step("finish" if update.state == "installing" and not may_return else "wait")
 
 
 def _watch_turns(turns: Sequence[NodeFacts], facts: Facts) -> Step:

@@ -60,6 +60,12 @@ def test_no_turn_begins_while_failover_is_not_ready(cause: str) -> None:
     assert next_step(INSTALLING, replace(facts, now_ms=plan.WAIT_LIMIT_MS)).code == "update-stalled"
 
 
+def test_update_ends_without_a_node_only_when_that_stays_away() -> None:
+    facts = cluster(1, 1, v0={"state": "done"}, o00={"is_reachable": False})
+    assert next_step(INSTALLING, facts) == Step("wait")
+    assert next_step(INSTALLING, replace(facts, now_ms=plan.RETURN_PATIENCE_MS)) == Step("finish")
+
+
 def test_time_without_a_leader_counts_for_no_limit() -> None:
     facts = replace(cluster(3, v1={"state": "turn"}), now_ms=2 * plan.TURN_LIMIT_MS)
     assert next_step(INSTALLING, facts).kind == "give-up"
@@ -94,7 +100,7 @@ def test_turns_keep_their_invariants_while_nodes_come_and_go_and_all_are_updated
         step = next_step(INSTALLING, facts)
         group = [nodes[name] for name in step.nodes]
         waiting = [node for node in facts.nodes if node.state == "ready" and node.is_reachable]
-        assert (step.kind == "finish") == (not waiting)
+        assert (step.kind == "finish") == all(node.state == "done" for node in facts.nodes)
         for node in group:
             present = sum(nodes[voter].is_reachable and voter != node.id for voter in voters)
             assert node in waiting

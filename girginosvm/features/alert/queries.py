@@ -35,6 +35,7 @@ _COLUMNS: Final = {
     "started_at": "started_ms",
     "ended_at": "ended_ms",
 }
+_SILENCE_COLUMNS: Final = {name: name for name in ("id", "rule", "object_name", "created_by")} | {"until": "until_ms"}
 
 
 class _Row(ListedAlert, frozen=True, kw_only=True):
@@ -174,9 +175,13 @@ class ListAlertRules(Query, frozen=True, kw_only=True):
     summary="List the silences",
     response=Silences,
 )
-class ListSilences(Query, frozen=True, kw_only=True):
+class ListSilences(ListQuery, frozen=True, kw_only=True):
     """A silence that has ended is not listed; the event log has it."""
 
     def fetch(self, reader: Reader) -> Silences:
-        sql = "SELECT * FROM alert_silence WHERE until_ms > ? ORDER BY until_ms, id"
-        return Silences([describe_silence(row) for row in reader.load(StoredSilence, sql, (reader.log_time_ms,))])
+        sql = "SELECT * FROM alert_silence WHERE until_ms > ?"
+        request = msgspec.structs.replace(self, sort=self.sort or "until")
+        rows, cursor = load_page(
+            StoredSilence, reader, sql, _SILENCE_COLUMNS, request, sql_params=(reader.log_time_ms,)
+        )
+        return Silences([describe_silence(row) for row in rows], cursor, reader.applied_index)

@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.fields import ReportNumber, field
+from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.alert import lifecycle
@@ -186,16 +186,14 @@ class DoctorFinding(msgspec.Struct, frozen=True, kw_only=True):
     levels=(3,),
 )
 class ReportFindings(Command, frozen=True, kw_only=True):
-    """They replace the earlier ones. A node sends this only when a finding has come or gone."""
+    """They replace the earlier ones. A node sends this only while the database has others."""
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     findings: Annotated[tuple[DoctorFinding, ...], field("All of its findings.", max_length=MAX_FINDINGS)] = ()
-    sequence: ReportNumber = 0
 
     def apply(self, tx: Tx) -> _Answer:
         nodes.require_own_node(tx, self.node)
         nodes.get_node(tx, self.node)
-        nodes.reject_stale_report(tx, self.node, "findings", self.sequence)
         earlier = tx.load(
             StoredFinding, "SELECT * FROM doctor_finding WHERE node = ? ORDER BY name, code", (self.node,)
         )

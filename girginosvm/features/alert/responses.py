@@ -82,6 +82,8 @@ class Silence(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Silences(msgspec.Struct, frozen=True):
-    """The one that ends first comes first."""
+    """One page of silences. The one that ends first comes first."""
 
     items: list[Silence]
+    next: str
+    applied_index: int

@@ -225,5 +225,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "restore_test_schedule",
             "restore_test",
             "storage_health",
+            "alert",
         ],
     ]

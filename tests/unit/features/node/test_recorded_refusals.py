@@ -9,6 +9,7 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import WrongNode
+from girginosvm.features.alert.reports import ReportFindings
 from girginosvm.features.arpguard.commands import ReportViolations
 from girginosvm.features.backup_check.reports import BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
 from girginosvm.features.backup_policy import steps as policy_steps
@@ -117,6 +118,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "MoveBeforeShutdown": lambda: MoveBeforeShutdown(vm="v", node=NODE),
     "EndHostShutdown": lambda: EndHostShutdown(node=NODE),
     "FailBackAutomatically": lambda: FailBackAutomatically(vm="v", node=NODE, epoch=0),
+    "ReportFindings": lambda: ReportFindings(node=NODE),
     "ReportStorageHealth": lambda: ReportStorageHealth(node=NODE, parts=()),
     "ReportLostUplinks": lambda: ReportLostUplinks(node=NODE, bridges=()),
     "MoveAfterLostDevice": lambda: MoveAfterLostDevice(vm="v", node=NODE, generation=1),

@@ -57,6 +57,8 @@ UNNUMBERED = {
     "ReportAcceptance",  # names the log index of its request
     "ReportAdoptedVm",  # is sent once
     "ReportKeptCopy",  # only the first one counts
+    "ReportCauses",  # names the log index that it is based on
+    "ReportFindings",  # is repeated until the database has it
     "ReportStorageHealth",  # is repeated until the database has it
     "ReportLostUplinks",  # is repeated until the database has it
     "ReportVoters",  # is repeated until the database has it

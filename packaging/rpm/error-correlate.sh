@@ -4,7 +4,7 @@
 
 # A damaged program can end with any code, and an empty one with 0.
 if [[ $(/usr/bin/girginosvm --version 2>/dev/null) != "girginosvm "* ]]; then
-    echo "${0##*/}: no log was read: girginosvm does not start. Run: worker-artifact-healthcheck.sh --sync" >&2
+    echo "${0##*/}: no log was read: girginosvm does not start. Run: /usr/local/bin/worker-artifact-healthcheck.sh --sync" >&2
     exit 1
 fi
 /usr/bin/girginosvm doctor logs "$@"

@@ -1,12 +1,18 @@
-"""`run-script ovmf-refresh` with real libvirt and OVMF."""
+"""`run-script ovmf-refresh` with real libvirt and OVMF, and what `doctor logs` finds in their logs."""
+
+import os
+import signal
 
 import pytest
 
-from tests.e2e.test_plans_and_secure_boot import REFUSED, tpm_state, wait_for_firmware
+from girginosvm.cli.diagnostics.logs.files import read_qemu_logs
+from girginosvm.cli.diagnostics.logs.findings import Findings
+from tests.e2e.test_plans_and_secure_boot import REFUSED, qemu_of, tpm_state, wait_for_firmware
 from tests.support.lab.boot_entry_guest import boot_entry_disk
 from tests.support.lab.efi_disks import PROGRAMS, efi_disk
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, NETWORK_OPTIONS, LabNode
+from tests.support.lab.namespaces import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
@@ -66,3 +72,15 @@ def test_damaged_variables_are_replaced_and_secure_boot_and_tpm_stay(node: LabNo
     node.run_text("run-script", "ovmf-refresh", "--vm", "locked")
     assert (file.exists(), tpm_state(node, vm).read_bytes()) == (False, state)
     assert boot(node, "locked", PROGRAMS["unsigned"][2], REFUSED) == REFUSED
+
+
+def test_only_a_killed_qemu_is_a_cause_in_its_log(node: LabNode) -> None:
+    def causes() -> list[tuple[str, set[str]]]:
+        findings = Findings(0)
+        assert read_qemu_logs(f"/proc/{node.host.pid}/root", findings).entries
+        return [(finding.cause.code, finding.vms) for finding in findings.in_order()]
+
+    vm = node("vm", "create", "killed", "--image", "unsigned", "--network", "lab", "--memory", "64")["vm"]
+    assert causes() == []
+    os.kill(qemu_of(node, "killed"), signal.SIGKILL)
+    assert wait_until(causes, 60, "libvirt to log the end") == [("vm-crashed", {f"killed-{vm[:8]}"})]

@@ -31,6 +31,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
     dependencies = installable.build_distribution(folder / "distribution", package).parent
     bundle = installable.build_bundle(folder / "bundle", package, installable.create_key(folder / "key"), dependencies)
     with Host() as started:
+        started.run("systemctl", "log-target", "journal")  # as on a real host
         started.copy(bundle)
         code, output = started.install("--mode=node", NO_VM)
         assert code == 0, output

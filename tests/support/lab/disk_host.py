@@ -96,17 +96,20 @@ class DiskHost(KernelHost):
         return self.run("sh", "-c", script, serial).stdout.split("/")[3]
 
     def set_critical_warning(self, serial: str, bits: int) -> None:
-        arguments = {"path": serial, "property": "smart_critical_warning", "value": bits}
-        with socket.socket(socket.AF_UNIX) as connection:
+        arguments = {"path": f"/machine/peripheral/{serial}", "property": "smart_critical_warning", "value": bits}
+        with socket.socket(socket.AF_UNIX) as connection, connection.makefile() as lines:
+            connection.settimeout(60)
             connection.connect(str(self.state / "qmp.sock"))
-            answers = (line for line in map(json.loads, connection.makefile()) if {"return", "error"} & line.keys())
+            answers = (line for line in map(json.loads, lines) if {"return", "error"} & line.keys())
             for command in ({"execute": "qmp_capabilities"}, {"execute": "qom-set", "arguments": arguments}):
                 connection.sendall(json.dumps(command).encode())
-                assert next(answers) == {"return": {}}
+                answer = next(answers)
+                assert answer == {"return": {}}, answer
 
     def read_bad_sector(self, serial: str) -> None:
         options = (f"if=/dev/{self.name_of(serial)}", "of=/dev/null", f"skip={_BAD_SECTOR}", "count=1", "iflag=direct")
-        assert "Input/output error" in self.run("dd", *options, check=False).stderr
+        errors = self.run("dd", *options, check=False).stderr
+        assert "error reading" in errors, errors
 
     def pull(self, serial: str) -> None:
         self.run("sh", "-c", f"echo 1 >{_pci_device(serial)}/remove")
@@ -115,7 +118,9 @@ class DiskHost(KernelHost):
         self.run("mdadm", "/dev/md0", "--fail", f"/dev/{self.name_of(serial)}")
 
     def replace_in_array(self, old: str, new: str) -> None:
-        self.run("mdadm", "/dev/md0", "--remove", "failed")
+        self.run(
+            "sh", "-ec", "for state in $(grep -l faulty /sys/block/md0/md/dev-*/state); do echo remove >$state; done"
+        )
         # A rescan of the bus finds both, so the old one must not get a driver.
         self.run("sh", "-c", "cd /sys/bus/pci; echo 0 >drivers_autoprobe; echo 1 >rescan")
         self.run("sh", "-c", f"echo {_pci_device(new).rpartition('/')[2]} >/sys/bus/pci/drivers_probe")

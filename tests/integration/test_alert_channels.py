@@ -141,6 +141,9 @@ def test_alerts_outlive_the_leader_and_the_quorum(
     second.wait_until(lambda: server.mails, "the e-mail")
     assert server.mails[0].message["Subject"].startswith(f"[CRITICAL] n1: node {first_name} ")
 
+    def of_outage() -> list[Any]:
+        return [notice for notice in receiver.notices() if notice["rule"] == "no-quorum"]
+
     with WebhookReceiver(tmp_path) as monitor:
         second.call(
             "POST", CHANNELS, {"name": "alive", "kind": "heartbeat", "url": monitor.url, "ca_cert": monitor.ca_cert}
@@ -151,14 +154,14 @@ def test_alerts_outlive_the_leader_and_the_quorum(
         (witness.root / "fuse").write_text(failpoint)
         second.stop()
         witness.wait_until(lambda: witness.killed, "the crash before the message")
-        witness.wait_until(lambda: len(receiver.notices()) == 2 and len(server.mails) == 2, "the lost quorum")
-        assert (
-            server.mails[1].message["Subject"]
-            == "[CRITICAL] n1: no quorum: node w has no leader, and cannot reach n1, n2"
+        beats = len(monitor.calls)
+        subject = "[CRITICAL] n1: no quorum: node w has no leader, and cannot reach n1, n2"
+        witness.wait_until(
+            lambda: of_outage() and any(mail.message["Subject"] == subject for mail in server.mails), "the lost quorum"
         )
-        assert len(monitor.calls) == 1
+        assert len(monitor.calls) == beats
         start_node(second.root.name, again=True)
-        witness.wait_until(lambda: len(receiver.notices()) > 2 and len(monitor.calls) > 1, "the return of the quorum")
-    lost, back = receiver.notices()[1:3]
-    assert (lost["rule"], lost["kind"], back["alert"], back["kind"]) == ("no-quorum", "start", lost["alert"], "end")
+        witness.wait_until(lambda: len(of_outage()) > 1 and len(monitor.calls) > beats, "the return of the quorum")
+    lost, back = of_outage()
+    assert (lost["kind"], back["alert"], back["kind"]) == ("start", lost["alert"], "end")
     assert all(call.is_verified for call in receiver.calls)

@@ -80,7 +80,7 @@ MESSAGES: Final = {
     "center-backup.old": "the newest backup of the center is {days} days old",
     "center-backup.age": "the newest one is {hours} h old",
     "channels.ok": "channels that alerts are sent to: {count}",
-    "channels.none": "there is no channel, so alerts are sent to nobody",
+    "channels.none": "there is no channel, so alerts are not sent",
     "channels.failing": "channel {name} has not worked for {minutes} min",
     "recovery-key.unconfirmed": "no copy of the recovery key is confirmed; without one, no backup can be restored "
     "after the cluster is lost",

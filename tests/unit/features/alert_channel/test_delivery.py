@@ -270,7 +270,7 @@ def test_doctor_warns_of_a_channel_after_ten_minutes_and_only_points_out_that_th
         return [(check.state, check.says) for check in check_alert_channels(facts)]
 
     add_channel(node.engine, "alive", **HEARTBEAT)
-    assert findings() == [("ok", "there is no channel, so alerts are sent to nobody")]
+    assert findings() == [("ok", "there is no channel, so alerts are not sent")]
     add_channel(node.engine, "hook", **WEBHOOK)
     node.result = lambda sent: DOWN if sent.channel == "hook" else Attempt()
     start_alerts(node.engine, ["a"])

@@ -27,8 +27,9 @@ from girginosvm.features.storage_health.records import StoragePart
 from girginosvm.features.storage_health.requests import ShowStorageHealth
 from tests.support.disk_bench import FAST, HEALTHY, THIN, DiskNode, FakeHardware, nvme, part_of, problems
 from tests.support.feature_engine import ADMIN, NODE, Engine
-from tests.support.feature_reconciler import run_round
+from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import add_node, add_pool
+from tests.support.replica_records import FIRST, SECOND, THIRD, create_members, replicate, run_vm
 
 ROOMY = Space(capacity_bytes=100 * GIB, free_bytes=50 * GIB, inodes=10_000, free_inodes=5000)
 
@@ -289,3 +290,14 @@ async def test_health_is_answered_below_feature_level_3(tmp_path: Path) -> None:
         node.set_alpha(smart=replace(HEALTHY, passed=False))
         length = len(engine.log)
         assert (part_of(await node.check(), "ALPHA").vms, len(engine.log)) == (["web"], length)
+
+
+@pytest.mark.parametrize("member", [FIRST, SECOND, THIRD])
+async def test_replicated_vm_counts_on_both_of_its_nodes(tmp_path: Path, member: str) -> None:
+    with contextlib.closing(Engine()) as engine:
+        create_members(engine)
+        replicate(engine, run_vm(engine, "web"))
+        health = await show_health(
+            ReconcilerHarness(engine, tmp_path, node=member).context, ShowStorageHealth(node=member), ADMIN
+        )
+        assert part_of(health, "FAKE0001").vms == ([] if member == THIRD else ["web"])

@@ -1,8 +1,12 @@
 """Each rule about nodes, storage and VMs starts and ends, and one cause gives one alert."""
 
+import contextlib
+
 import pytest
 
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.daemon.reconcilers.doctor_findings import to_findings
 from girginosvm.features.alert.reports import ReportFindings
 from girginosvm.features.alert.service import last_position
@@ -22,6 +26,7 @@ from girginosvm.features.update.records import find_update
 from girginosvm.features.update.reports import AdvanceUpdate, StartUpdate
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import StopVm
+from girginosvm.state.sqlite import open_writer
 from tests.support.alert_watch import DAY_S, HOUR_S, MINUTE_S
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.node_records import add_pool
@@ -292,3 +297,19 @@ async def test_restore_of_the_center_keeps_positions_and_is_an_alert_until_it_is
     engine.run(ConfirmRestore(confirm=True))
     await watch.wait(HOUR_S)
     assert ("end", "backups-paused", "restore") in watch.notices()
+
+
+async def test_channel_that_cannot_deliver(engine, watch):
+    def set_failing(since_ms):
+        with contextlib.closing(open_writer(engine.path)) as db:
+            db.execute(
+                "INSERT OR REPLACE INTO alert_channel (id, created_index, name, kind, settings, secrets, revision, "
+                "created_at_ms, notice_position, event_index, event_number, failing_since_ms, error) "
+                "VALUES ('c', 1, 'ops', 'webhook', '{}', '', 1, 1, 0, 0, 0, ?, ?)",
+                (since_ms, encode_message(Message("the server is busy"))),
+            )
+
+    set_failing(watch.now_ms())
+    await assert_only(watch, "channel-failing", "ops", "the server is busy -> girginosvm alert channel test ops")
+    set_failing(0)
+    await assert_all_end(watch)

@@ -1,3 +1,44 @@
+CREATE TABLE alert (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, rule TEXT NOT NULL, object TEXT NOT NULL,
+  resource TEXT NOT NULL, object_name TEXT NOT NULL, node TEXT NOT NULL, severity TEXT NOT NULL, message TEXT NOT NULL,
+  advice TEXT NOT NULL, since_ms INTEGER NOT NULL, seen_ms INTEGER NOT NULL, started_ms INTEGER NOT NULL,
+  cleared_ms INTEGER NOT NULL, ended_ms INTEGER NOT NULL, repeats INTEGER NOT NULL, is_hidden INTEGER NOT NULL,
+  is_announced INTEGER NOT NULL, acknowledged_by TEXT NOT NULL, acknowledged_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX alert_ended ON alert (ended_ms, id);
+CREATE INDEX alert_object ON alert (rule, object, ended_ms);
+CREATE UNIQUE INDEX alert_open ON alert (rule, object) WHERE ended_ms = 0;
+CREATE TABLE alert_channel (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  settings TEXT NOT NULL, secrets TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL,
+  notice_position INTEGER NOT NULL, event_index INTEGER NOT NULL, event_number INTEGER NOT NULL,
+  delivered_at_ms INTEGER NOT NULL DEFAULT 0, failing_since_ms INTEGER NOT NULL DEFAULT 0,
+  error TEXT NOT NULL DEFAULT '', error_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE alert_delivery (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, channel TEXT NOT NULL, topic TEXT NOT NULL,
+  title TEXT NOT NULL, state TEXT NOT NULL, created_at_ms INTEGER NOT NULL, next_ms INTEGER NOT NULL,
+  ended_at_ms INTEGER NOT NULL DEFAULT 0, attempts INTEGER NOT NULL DEFAULT 0, is_refused INTEGER NOT NULL DEFAULT 0,
+  settled TEXT NOT NULL DEFAULT '', error TEXT NOT NULL DEFAULT ''
+) STRICT, WITHOUT ROWID;
+CREATE INDEX alert_delivery_channel ON alert_delivery (channel, topic, created_index);
+CREATE TABLE alert_delivery_content (id TEXT PRIMARY KEY, content TEXT NOT NULL) STRICT;
+CREATE TABLE alert_log (
+  one INTEGER PRIMARY KEY CHECK (one = 1), position INTEGER NOT NULL, changed_index INTEGER NOT NULL
+) STRICT;
+CREATE TABLE alert_notice (
+  position INTEGER PRIMARY KEY, alert TEXT NOT NULL, kind TEXT NOT NULL, rule TEXT NOT NULL, severity TEXT NOT NULL,
+  resource TEXT NOT NULL, object TEXT NOT NULL, object_name TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
+  since_ms INTEGER NOT NULL, at_ms INTEGER NOT NULL
+) STRICT;
+CREATE TABLE alert_rule (
+  name TEXT PRIMARY KEY, enabled INTEGER, delay_ms INTEGER, severity TEXT
+) STRICT, WITHOUT ROWID;
+CREATE TABLE alert_silence (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, rule TEXT NOT NULL, object TEXT NOT NULL, node TEXT NOT NULL,
+  object_name TEXT NOT NULL, until_ms INTEGER NOT NULL, created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL,
+  reason TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE announcement (
   vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -126,6 +167,10 @@ CREATE TABLE disk_kept (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX disk_kept_image ON disk_kept (image);
 CREATE INDEX disk_kept_pool ON disk_kept (pool, node);
+CREATE TABLE doctor_finding (
+  node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
+  since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE event (
   log_index INTEGER NOT NULL, n INTEGER NOT NULL, id TEXT NOT NULL UNIQUE, at_ms INTEGER NOT NULL,
   kind TEXT NOT NULL, noun TEXT NOT NULL, subject_id TEXT NOT NULL, text TEXT NOT NULL,
@@ -632,6 +677,20 @@ CREATE TABLE token (
   created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX token_order ON token (created_index, id);
+CREATE TABLE update_mirror (one INTEGER PRIMARY KEY CHECK (one = 1), url TEXT NOT NULL) STRICT;
+CREATE TABLE update_node (
+  node TEXT PRIMARY KEY, state TEXT NOT NULL, request TEXT NOT NULL, is_rollback INTEGER NOT NULL,
+  from_release TEXT NOT NULL, release TEXT NOT NULL, has_bundle INTEGER NOT NULL, step TEXT NOT NULL,
+  code TEXT NOT NULL, why TEXT NOT NULL, turn_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE update_run (
+  one INTEGER PRIMARY KEY CHECK (one = 1),
+  id TEXT NOT NULL, revision INTEGER NOT NULL, state TEXT NOT NULL, is_rollback INTEGER NOT NULL,
+  from_release TEXT NOT NULL, to_release TEXT NOT NULL, sha256 TEXT NOT NULL, size_bytes INTEGER NOT NULL,
+  url TEXT NOT NULL, origin TEXT NOT NULL, is_forced INTEGER NOT NULL, backup_to TEXT NOT NULL,
+  backup TEXT NOT NULL, backup_operation TEXT NOT NULL, held_level INTEGER NOT NULL, held_until_ms INTEGER NOT NULL,
+  code TEXT NOT NULL, why TEXT NOT NULL, started_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
+) STRICT;
 CREATE TABLE user (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, email TEXT NOT NULL UNIQUE,
   role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')),
@@ -762,6 +821,7 @@ CREATE TABLE vm_backup (
   verified_at_ms INTEGER NOT NULL DEFAULT 0, damage TEXT NOT NULL DEFAULT '', deleter TEXT NOT NULL DEFAULT '',
   spec TEXT NOT NULL
 , vm_deleted_at_ms INTEGER NOT NULL DEFAULT 0) STRICT;
+CREATE INDEX vm_backup_damaged ON vm_backup (vm) WHERE damage <> '';
 CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
 CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 CREATE INDEX vm_backup_of_deleted_vm ON vm_backup (policy, vm_deleted_at_ms, id) WHERE vm_deleted_at_ms > 0;
@@ -769,6 +829,7 @@ CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
 CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
+CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER vm_disk_booked AFTER INSERT ON vm_disk BEGIN
   INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM vm WHERE id = new.vm
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -801,6 +862,10 @@ CREATE TRIGGER ha_running AFTER INSERT ON vm_found WHEN new.state = 'running' BE
 END;
 CREATE TRIGGER ha_started AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
   UPDATE ha_vm SET start_moves = 0 WHERE vm = new.vm AND start_moves > 0;
+END;
+CREATE TRIGGER vm_crashed AFTER INSERT ON vm_found
+WHEN new.state = 'crashed' AND EXISTS (SELECT 1 FROM vm WHERE id = new.vm AND power = 'on') BEGIN
+  INSERT OR REPLACE INTO vm_crash VALUES (new.vm, new.at_ms);
 END;
 CREATE TABLE vm_found (
   vm TEXT PRIMARY KEY, state TEXT NOT NULL, reason TEXT NOT NULL, generation INTEGER NOT NULL,

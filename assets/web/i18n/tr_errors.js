@@ -1416,6 +1416,7 @@ export default {
   "the center is being backed up": "merkez yedekleniyor",
   "the failover of VM {vm} has not ended": "{vm} sanal makinesinin yük devretmesi henüz bitmedi",
   "the mirror has no release {release}": "yansıda {release} sürümü yok",
+  "the node runs {running} instead of {release}; run: bash /var/lib/girginosvm/installer/install.sh": "düğümde {release} yerine {running} çalışıyor; şunu çalıştırın: bash /var/lib/girginosvm/installer/install.sh",
   "the mirror is empty": "yansı boş",
   "the mirror's list of releases expired on {date}, so it may withhold newer ones": "yansıdaki sürüm listesinin süresi {date} tarihinde doldu; daha yeni sürümleri gizliyor olabilir",
   "the other node has stopped sending the bundle": "diğer düğüm kurulum paketini göndermeyi kesti",

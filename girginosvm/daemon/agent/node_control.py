@@ -6,7 +6,6 @@ from typing import Final
 
 from girginosvm.core.node_control import RaftView
 from girginosvm.core.texts.messages import Message
-from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
 from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.features.context import ReadFn
@@ -48,4 +47,4 @@ class AgentControl:
     async def critical_findings(self) -> list[Message]:
         """See ``NodeControl``."""
         checks = (await self._doctor.run_checks()).checks
-        return [phrase("{text}", text=f"{check.name}: {check.says}") for check in checks if check.state == "fail"]
+        return [Message(f"check.{check.code}", check.values) for check in checks if check.state == "fail"]

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.host.release_types import VERSION_PATTERN, ReleaseRequest, is_newer
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
@@ -45,6 +46,7 @@ class _Status(msgspec.Struct, frozen=True):
     """The part of ``UpdateStatus`` that an older release needs."""
 
     state: str
+    level: int
     to_release: str = ""
     sha256: str = ""
     nodes: tuple[_Node, ...] = ()
@@ -85,7 +87,9 @@ class CatchUpReconciler:
         return None
 
     def _is_awaited(self, status: _Status, installed: str) -> bool:
-        """Return whether a confirmed update waits for this node."""
+        """Return whether a confirmed update waits for this node, which cannot get a turn."""
+        if status.level <= HIGHEST_SUPPORTED:  # it only waits for a snapshot
+            return False
         has_part = any(node.id == self._context.node and node.state in ("pending", "ready") for node in status.nodes)
         is_valid = re.fullmatch("[0-9a-f]{64}", status.sha256) and re.fullmatch(VERSION_PATTERN, status.to_release)
         return bool(status.state == "confirmed" and has_part and is_valid and is_newer(status.to_release, installed))

@@ -65,6 +65,7 @@ def load_nodes(reader: Reader, view: RaftView) -> tuple[NodeFacts, ...]:
             name=member.name,
             state=rows[member.id].state if member.id in rows else "",
             turn_at_ms=rows[member.id].turn_at_ms if member.id in rows else 0,
+            step=rows[member.id].step if member.id in rows else "",
             is_voter=member.id in view.voters,
             is_witness=member.witness,
             is_reachable=member.id not in absent,

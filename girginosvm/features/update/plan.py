@@ -5,7 +5,8 @@ Invariants:
 * No node gets its first turn before every reachable node has checked the bundle and the center is backed up.
 * Turns come in groups, and a group begins when the one before has ended. A voter is alone in its group.
 * The other voters have a quorum during a turn. Only a cluster with one or two voters pauses.
-* No group has both nodes of a replicated VM, and none begins while a VM waits for its protection.
+* No group has both nodes of a replicated VM, and none begins while a VM waits for its protection. Only a rollback
+  gives that wait up.
 * Observers come before voters, and the leader comes last.
 
 Only the leader runs this, outside of the log. So a later release may decide differently.
@@ -30,6 +31,8 @@ WAIT_LIMIT_MS: Final = 60 * _MINUTE_MS
 BACKUP_PATIENCE_MS: Final = 2 * _MINUTE_MS
 # A node that has passed its check and is unreachable now may only be restarting. The update ends without it after this.
 RETURN_PATIENCE_MS: Final = _MINUTE_MS
+# A rollback waits no longer for the protection of a VM, which the new release may be what prevents.
+PROTECTION_PATIENCE_MS: Final = 2 * _MINUTE_MS
 _MAX_NAMES: Final = 3
 
 
@@ -40,6 +43,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     state: str = ""
     turn_at_ms: int = 0
+    step: str = ""  # empty in a turn that it has not begun
     is_voter: bool = False
     is_witness: bool = False
     is_reachable: bool = True
@@ -77,7 +81,7 @@ class Step(msgspec.Struct, frozen=True):
 
 
 def next_step(update: Update, facts: Facts) -> Step:
-    """Return the next step. It is ``wait`` without a reason if nothing is left to do, or while nodes have turns."""
+    """Return the next step. It is ``wait`` without a reason if nothing is left to do, or while nodes install."""
     idle_ms = facts.now_ms - max(update.changed_at_ms, facts.watched_since_ms)
     step = _decide(update, facts, idle_ms)
     if step.kind == "wait" and step.why and update.state in RUNNING and idle_ms >= WAIT_LIMIT_MS:
@@ -101,6 +105,8 @@ def _decide(update: Update, facts: Facts, idle_ms: int) -> Step:
     if update.state == "checking":
         return _back_up(update, facts)
     if ready := [node for node in reachable if node.state == "ready"]:
+        if update.is_rollback and idle_ms >= PROTECTION_PATIENCE_MS:
+            facts = msgspec.structs.replace(facts, unprotected_vm="")
         return _next_turns(ready, facts, waits_for_backups=idle_ms < BACKUP_PATIENCE_MS)
     may_return = idle_ms < RETURN_PATIENCE_MS and any(node.state == "ready" for node in facts.nodes)
     return Step("finish" if update.state == "installing" and not may_return else "wait")
@@ -109,7 +115,8 @@ def _decide(update: Update, facts: Facts, idle_ms: int) -> Step:
 def _watch_turns(turns: Sequence[NodeFacts], facts: Facts) -> Step:
     late = [node for node in turns if facts.now_ms - max(node.turn_at_ms, facts.watched_since_ms) >= TURN_LIMIT_MS]
     if not late:
-        return Step("wait")
+        obstacles = (obstacle(node, facts, waits_for_backups=False) for node in turns if not node.step)
+        return Step("wait", why=next(filter(None, obstacles), None))
     why = phrase("it has not reported the end of its turn within {minutes} minutes", minutes=TURN_LIMIT_MS // 60_000)
     return Step("give-up", tuple(node.id for node in late), why, "update-node-silent")
 

@@ -149,12 +149,19 @@ class _Part:
             if not await self._hand_over():
                 break
             await asyncio.sleep(_POLL_S)
-        while await self._obstacle():  # noqa: ASYNC110
+        while await self._obstacle():
+            await self._require_turn()
             await asyncio.sleep(_POLL_S)
         # The answer comes when this node has applied the entry. So the row is current, even after a long absence.
         await self._deliver("working", step="prepare")
-        row = await self._context.read(lambda reader: find_node_update(reader, self._context.node))
-        if row is None or (row.request, row.state) != (self._row.request, "turn"):
+        await self._require_turn()
+
+    async def _require_turn(self) -> None:
+        """Raise Conflict if the leader has given the turn up, or a user no longer wants this release."""
+        context, own = self._context, self._row
+        update, row = await context.read(lambda reader: (find_update(reader), find_node_update(reader, context.node)))
+        is_wanted = update is not None and update.state != "abandoned" and update.is_rollback == own.is_rollback
+        if not is_wanted or row is None or (row.request, row.state) != (own.request, "turn"):
             raise Conflict("update-turn-missed", phrase("its turn was over before it could begin"))
 
     async def _obstacle(self) -> Message | None:
@@ -192,7 +199,7 @@ class _Part:
         """Return the result of a request. Meanwhile the steps of a turn are shown, and this node does not lead."""
         while (result := await self._context.releases.result(request_id)) and result.state == "running":
             if self._row.state == "turn":
-                with contextlib.suppress(*_NO_CLUSTER):
+                with contextlib.suppress(Problem):  # the host goes on, and only its result may end the turn
                     await self._hand_over()
                     await self._show(result.step)
             await asyncio.sleep(_POLL_S)
@@ -205,6 +212,14 @@ class _Part:
     async def _has_goal(self) -> bool:
         """A node that has joined during the update may even have a newer release."""
         installed = await self._installed()
+        if installed == self._goal != __version__ and not self._context.settings.fake_host:
+            # Its host has failed to return from another release, and still has the bundle from before.
+            detail = phrase(
+                "the node runs {running} instead of {release}; run: bash /var/lib/girginosvm/installer/install.sh",
+                running=__version__,
+                release=installed,
+            )
+            raise HostError("update-install-failed", detail)
         return installed == self._goal or (not self._row.is_rollback and is_newer(installed, self._goal))
 
     async def _show(self, step: str) -> None:

@@ -196,6 +196,20 @@ def test_no_voter_restarts_while_another_is_away(simulate):
     simulate(scenario)
 
 
+@pytest.mark.parametrize("decision", [AbandonUpdate, RollBackUpdate])
+def test_node_that_waits_in_its_turn_says_why_and_installs_nothing_that_is_no_longer_wanted(simulate, decision):
+    async def scenario(cluster):
+        cluster.on_step = lambda node: states(cluster)[1] == "turn" and cluster.nodes[2].stop(20)
+        await cluster.apply()
+        await cluster.wait_until(lambda: "would cost the quorum" in cluster.status.why)
+        cluster.on_step = lambda node: None
+        cluster.run(decision())
+        await cluster.run_for(40)
+        assert (cluster.turns, cluster.status.level_held) == ([], False)
+
+    simulate(scenario)
+
+
 def test_update_stops_for_a_node_that_is_off_in_its_turn_and_continues_when_that_has_ended(simulate):
     async def scenario(cluster):
         cluster.has_faults = True

@@ -70,7 +70,7 @@ class SimulatedNode:
 
     def __init__(self, cluster, number, root):
         self.cluster, self.name, self.id = cluster, f"n{number}", f"{number:08}-2222-7333-8444-555555555555"
-        self.settings = Settings(root=str(root / self.name))
+        self.settings = Settings(root=str(root / self.name), fake_host=True)
         self.state = FakeHostState(self.settings.path("fake-host.json"))
         self.service = UpdateService(self.state)
         self.controllers = self.agent = None

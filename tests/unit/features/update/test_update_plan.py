@@ -66,6 +66,12 @@ def test_update_ends_without_a_node_only_when_that_stays_away() -> None:
     assert next_step(INSTALLING, replace(facts, now_ms=plan.RETURN_PATIENCE_MS)) == Step("finish")
 
 
+def test_rollback_does_not_wait_long_for_a_protection() -> None:
+    rollback, facts = replace(INSTALLING, is_rollback=True), replace(cluster(3), unprotected_vm="web")
+    assert "web" in reason(next_step(rollback, facts))
+    assert next_step(rollback, replace(facts, now_ms=plan.PROTECTION_PATIENCE_MS)).kind == "turn"
+
+
 def test_time_without_a_leader_counts_for_no_limit() -> None:
     facts = replace(cluster(3, v1={"state": "turn"}), now_ms=2 * plan.TURN_LIMIT_MS)
     assert next_step(INSTALLING, facts).kind == "give-up"

@@ -58,6 +58,8 @@ UNNUMBERED = {
     "ReportAdoptedVm",  # is sent once
     "ReportKeptCopy",  # only the first one counts
     "ReportCauses",  # names the log index that it is based on
+    "ReportAlertDelivery",  # names its delivery, and is ignored after the end of that
+    "ReportAlertChannel",  # the next attempt corrects it
     "ReportFindings",  # is repeated until the database has it
     "ReportStorageHealth",  # is repeated until the database has it
     "ReportLostUplinks",  # is repeated until the database has it

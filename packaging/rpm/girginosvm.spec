@@ -11,6 +11,9 @@
 %global update_units girginosvm-update.path girginosvm-update.service
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
 %global selinux_module /usr/share/selinux/packages/girginosvm.cil
+# The checksum of our definitions for firewalld, and the file with that of those which it has loaded.
+%global firewalld_checksum %(cd %{gvm_files} && cat girginosvm.firewalld.xml firewalld/*/* | sha256sum | cut -c 1-64)
+%global firewalld_loaded /var/lib/girginosvm/firewalld.loaded
 
 # Keep the compiled files as they were tested.
 %global __os_install_post %{nil}
@@ -102,7 +105,13 @@ restorecon -R /var/lib/girginosvm /run/girginosvm || :
 if [ $1 -eq 1 ]; then
     %{systemd_helper} install-system-units %{units} || :
 fi
-if command -v firewall-cmd >/dev/null; then firewall-cmd --quiet --reload || :; fi
+# During a reload firewalld drops all packets between nodes, which can cause a failover. So an upgrade avoids it.
+loaded=
+if [ $1 -gt 1 ] && [ -e %{firewalld_loaded} ]; then read -r loaded <%{firewalld_loaded} || :; fi
+if [ "$loaded" != %{firewalld_checksum} ]; then
+    if command -v firewall-cmd >/dev/null; then firewall-cmd --quiet --reload || :; fi
+    echo %{firewalld_checksum} >%{firewalld_loaded} || :
+fi
 
 %preun
 if [ $1 -eq 0 ]; then

@@ -124,6 +124,23 @@ def test_upgrade_and_removal_keep_settings_data_and_vms(tmp_path: Path) -> None:
     assert not (host.root / "usr/libexec/girginosvm").exists()
 
 
+def test_upgrade_reloads_firewalld_only_for_other_definitions(tmp_path: Path) -> None:
+    """A reload cuts the node off from the others, which may then take its VMs over."""
+    host, reload = Host(tmp_path / "host"), "firewall-cmd --quiet --reload"
+    first, second = (build(tmp_path, release) for release in (1, 2))
+    host.install(build_distribution(tmp_path / "distribution", first))
+    (host.root / "var/lib/girginosvm").mkdir(parents=True)
+    host.install(first)
+    assert reload in host.take_calls()
+
+    host.install(second)
+    assert reload not in host.take_calls()
+
+    (host.root / "var/lib/girginosvm/firewalld.loaded").write_text("the checksum of another release\n")
+    assert host.rpm("-U", "--oldpackage", first).returncode == 0
+    assert reload in host.take_calls()
+
+
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     units = []
     for source in sorted(

@@ -30,7 +30,8 @@ def exit_with_parent(parent: int) -> None:
 def own_command(*arguments: str) -> list[str]:
     """Return a command line that runs this program with other arguments. The executable has no interpreter."""
     if hasattr(sys.modules.get("girginosvm.__main__"), "__compiled__"):
-        return [os.readlink("/proc/self/exe"), *arguments]
+        # The kernel adds this word when rpm has replaced the file.
+        return [os.readlink("/proc/self/exe").removesuffix(" (deleted)"), *arguments]
     return [sys.executable, "-m", "girginosvm", *arguments]
 
 

@@ -12,7 +12,8 @@ version=$(sed -n 's/^version = "\(.*\)"$/\1/p' pyproject.toml)
 rpm=${1:-$(ls -t dist/girginosvm-"$version"-*.rpm 2>/dev/null | head -n 1)}
 output=$(realpath -m "${2:-dist}")
 [ -f "$rpm" ] || fail "there is no package ${rpm:-in dist}; make rpm builds it"
-[[ ${rpm##*/} =~ ^girginosvm-([^-]+)-[^-]+\.rpm$ ]] || fail "$rpm is not named girginosvm-VERSION-RELEASE.rpm"
+[[ ${rpm##*/} =~ ^girginosvm-([0-9]+(\.[0-9]+){0,3}(~[a-z]+[0-9]*)?)-[^-]+\.rpm$ ]] ||
+    fail "$rpm is not named girginosvm-VERSION-RELEASE.rpm, with a version such as 0.4.0 or 0.4.0~rc1"
 version=${BASH_REMATCH[1]}
 export LC_ALL=C.UTF-8 TZ=UTC
 umask 022

@@ -284,24 +284,26 @@ open_bundle() {
 # Unpacks the package of a bundle into $TRIAL, and asks its program whether it can use the node's settings and database.
 # Prints the reason if not; the exit code is 5 if the database is too new. (A minimal AlmaLinux has no tar.)
 try_release() (
-    local variable
+    local variable status=0
     rm -rf $TRIAL
     mkdir $TRIAL
     rpm --install --root $TRIAL --nodeps --noscripts --notriggers --noplugins --nosignature "$(package_of "$1")" 2>&1 || return 1
     while read -rd '' variable; do # settings from the unit of the service
         export "${variable?}"
     done < <(grep -sz '^GIRGINOSVM_' "/proc/$(systemctl show -P MainPID girginosvm)/environ")
-    $TRIAL/usr/bin/girginosvm __check-release $TRIAL 2>&1 </dev/null
+    timeout -k 10 600 $TRIAL/usr/bin/girginosvm __check-release $TRIAL 2>&1 </dev/null || status=$?
+    [ $status -lt 124 ] || { echo "its program has hung or crashed with the node's data (exit code $status)"; return 1; }
+    return $status
 )
 
-# Compares the package in the bundle with the installed one, and with the clock. Only the previous bundle may be older.
+# Compares the package in the bundle with the installed one, and with the clock. Only a kept bundle may be older.
 check_release() {
     local new built old reason
     read -r new built < <(rpm -qp --nosignature --qf '%{VERSION}-%{RELEASE} %{BUILDTIME}\n' "$(package_of $NEW)")
     for old in $(installed && rpm -q --qf '%{VERSION}-%{RELEASE}\n' girginosvm); do
         if ! is_newer "$old" "$new"; then
             continue
-        elif ! same_bundle $NEW $PREVIOUS; then
+        elif ! same_bundle $NEW $PREVIOUS && ! same_bundle $NEW $KEPT; then
             problem "girginosvm $old is installed, which is newer than $new in this bundle"
         elif ! reason=$(try_release $NEW); then
             problem "this host cannot go back to $new: $reason"

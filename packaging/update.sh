@@ -79,8 +79,8 @@ verify() {
 # _flush_io: each file is on the disk before it replaces the old one, so that a power failure leaves no empty unit.
 run_rpm() {
     local output deadline=$(($(now) + 600))
-    until output=$(rpm --upgrade --oldpackage --replacepkgs --nosignature --nopostun --define '_flush_io 1' \
-        "${@:2}" "$(package_of "$1")" 2>&1 </dev/null); do
+    until output=$(timeout -v -k 10 600 rpm --upgrade --oldpackage --replacepkgs --nosignature --nopostun \
+        --define '_flush_io 1' "${@:2}" "$(package_of "$1")" 2>&1 </dev/null); do
         [[ $output == *"transaction lock"* && $(now) -lt $deadline ]] || refuse "rpm cannot install the package: $output"
         sleep 2 # another program is changing packages
     done
@@ -92,7 +92,7 @@ check() {
     run_rpm $TARGET --test
     try_release $TARGET
     if ! cmp -s $TARGET/SHA256SUMS $PASSED; then
-        output=$(timeout 600 $TRIAL/usr/bin/girginosvm selftest 2>&1 </dev/null) ||
+        output=$(timeout -v -k 10 600 $TRIAL/usr/bin/girginosvm selftest 2>&1 </dev/null) ||
             refuse "release $version fails its selftest: $(grep -m 1 FAILED <<<"$output" || tail -n 1 <<<"$output")"
         cp $TARGET/SHA256SUMS $PASSED
     fi
@@ -144,7 +144,7 @@ find_fault() {
     done
     health=$(ask_agent /v1/health 2>&1) || { echo "the agent does not answer: $health"; return; }
     before=$(value_in $NOTES problems)
-    if ! grep -qP "\"version\": ?\"\\Q$1\\E\"" <<<"${health}"; then
+    if ! grep -qP "\"version\": ?\"\\Q$1\\E\"" <<<"$health"; then
         echo "the agent is not of release $1"
     elif [ "$(count_problems "$health")" -gt "${before:-0}" ]; then
         echo "it reports $(list_problems "$health")"
@@ -156,7 +156,7 @@ find_fault() {
 # Waits until the release of a bundle has worked for $STABLE_S, in the same processes.
 watch_release() {
     local expected deadline=$(($(now) + LIMIT_S)) since='' processes='' unit fault last_fault='its services restart'
-    expected=$(version_of "$1")
+    expected=$(version_of "$1" | tr -d '~') # the program calls itself 0.4.0rc1
     while [ "$(now)" -le $deadline ]; do
         for unit in "${UNITS[@]}"; do
             [ "$(systemctl show -P NRestarts "$unit")" -lt $MAX_CRASHES ] ||
@@ -192,7 +192,7 @@ return_to_old() {
         refuse "$refusal"
     fi
     install_release $OLD
-    restart_guard
+    (restart_guard) >&2 || : # the watch shows what becomes of it
     [ "$(run_ids girginosvm-raft girginosvm)" = "$(value_in $NOTES processes)" ] ||
         systemctl restart --no-block girginosvm-raft girginosvm
     watch_release $OLD

@@ -263,3 +263,13 @@ def test_agent_keeps_running_if_the_new_guard_does_not_start(host: UpdateHost) -
     assert (result.state, "girginosvm-guard does not start" in result.reason) == ("returned", True), result
     assert [host.main_process(unit) for unit in ("girginosvm", "girginosvm-raft")] == before
     assert (host.intact_release(), host.main_process("girginosvm-guard") > 0) == (OLD, True)
+
+
+@pytest.mark.lab
+@pytest.mark.soak
+def test_kept_installer_replaces_a_newer_package_that_has_no_bundle(host: UpdateHost, publisher: RealPublisher) -> None:
+    """That is what a failed return, or dnf, leaves."""
+    host.install(publisher.packages[NEW])
+    assert "was not installed from" in carry_out(host.releases, "install", BROKEN, bundle_path(BROKEN)).reason
+    host.run("bash", f"{DATA}/installer/install.sh", "--skip-host-test", timeout=300)
+    assert (host.intact_release(), versions(host.releases)) == (OLD, (OLD, ""))

@@ -5,6 +5,8 @@ const CATALOGUES = { en: ["en"], tr: ["tr", "tr_messages", "tr_problems"] };
 // The details and hints of errors are many, so they are loaded with the first error.
 const ERROR_CATALOGUES = { tr: "tr_errors" };
 const errorTexts = {};
+// Further catalogues that pages have asked for: "upkeep" stands for en_upkeep.js and tr_upkeep.js.
+const parts = new Set();
 let hasErrors = false;
 const PLACEHOLDER = /\{(\w+)\}/g;
 const STORAGE_KEY = "girginosvm.language";
@@ -13,8 +15,19 @@ let catalogue = await loadCatalogue(current);
 document.documentElement.lang = current;
 
 async function loadCatalogue(name) {
-  const modules = await Promise.all(CATALOGUES[name].map((file) => import(`./i18n/${file}.js`)));
+  const partCount = parts.size;
+  const files = [...CATALOGUES[name], ...[...parts].map((part) => `${name}_${part}`)];
+  const modules = await Promise.all(files.map((file) => import(`./i18n/${file}.js`)));
+  if (parts.size > partCount) return loadCatalogue(name);
   return Object.assign({}, ...modules.map((module) => module.default));
+}
+
+/** Add the texts of pages that are not in the first view, for this language and for those that follow it. */
+export async function loadTexts(part) {
+  parts.add(part);
+  const name = current;
+  const texts = await loadCatalogue(name);
+  if (name === current) catalogue = texts;
 }
 
 /** Load the translations of errors. If that fails, errors are shown in English. */

@@ -43,6 +43,8 @@ const ADMIN_ACTIONS = [
   "channel.delete",
   "update.apply",
   "update.configure",
+  "script.announce",
+  "uefi.reset",
 ];
 // Forms, and the permission to send each.
 const FORM_PERMISSIONS = {

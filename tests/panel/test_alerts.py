@@ -232,6 +232,8 @@ def test_roles_see_only_what_they_may_do(open_panel: OpenPanel, node: Node, role
     expect(page.locator("main button, main [href$=channels]")).to_have_count(0)
     go(page, "#/alerts/channels")
     expect(page.locator("main")).to_contain_text("Only administrators")
+    press(page, "Türkçe")
+    expect(page.locator("main [aria-label=Alarmlar]")).to_contain_text("Susturmalar")
 
 
 @pytest.mark.parametrize("look", LOOKS)

@@ -15,7 +15,7 @@ _BUILT = re.compile(r"`([a-z.]*\.?)\$\{[^}]*\}(\.?[a-z]*)`")
 
 def catalogue(language: str) -> dict[str, str]:
     """The texts of a language by key."""
-    text = (WEB / "i18n" / f"{language}.js").read_text(encoding="utf-8")
+    text = "".join((WEB / "i18n" / f"{language}{part}.js").read_text(encoding="utf-8") for part in ("", "_upkeep"))
     return {json.loads(key): json.loads(value) for key, value in _LINE.findall(text)}
 
 

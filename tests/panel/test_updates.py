@@ -12,6 +12,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from girginosvm import __version__
 from tests.integration.test_update import Mirror, hold_at_restart, host_of, install, mirror, publisher, restart_as
 from tests.integration.test_upgrade import NEXT_RELEASE
+from tests.panel.test_alerts import BROKEN, plug
 from tests.support.accessibility import LOOKS, check
 from tests.support.next_release import LEVEL, RELEASE
 from tests.support.node_cluster import StartNode, start_voters
@@ -140,9 +141,16 @@ def test_uploaded_update_stops_is_resumed_and_rolled_back(
     expect(note_of(page)).to_contain_text(f"was rolled back to {__version__}")
 
 
-def test_stopped_update_is_abandoned(open_panel: OpenPanel, publisher: Publisher) -> None:
+def test_forced_update_stops_and_is_abandoned(
+    open_panel: OpenPanel, nodes: dict[str, Node], publisher: Publisher
+) -> None:
+    plug(nodes["n1"], "sda", "FAKE0001", BROKEN)
+    nodes["n1"].call("GET", "/v1/storage/health")
     page = open_panel("#/updates")
     upload(page, publisher.bundle(RELEASE, selftest_fails=True))
+    expect(page.locator("dialog")).to_contain_text("doctor has critical findings")
+    expect(page.locator("dialog [type=submit]")).to_be_disabled()
+    page.get_by_label("Continue although").check()
     expect(page.locator(".dry-run")).to_contain_text("has passed")
     submit(page)
     expect(note_of(page)).to_contain_text("the selftest fails")

@@ -1,7 +1,9 @@
 // What all pages of Alerts have: the title, the links between them, and the mark of a severity.
 import { stateMark } from "../../components/status.js";
 import { tabbedPages } from "../../components/tabbed_pages.js";
-import { t } from "../../i18n.js";
+import { loadTexts, t } from "../../i18n.js";
+
+await loadTexts("upkeep");
 
 const TABS = { "": "alert.read", silences: "alert.read", rules: "alert.read", channels: "channel.read" };
 

@@ -10,9 +10,11 @@ import { stateMark, statusKind } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { tabbedPages } from "../../components/tabbed_pages.js";
 import { time } from "../../components/time.js";
-import { bytes, number, t } from "../../i18n.js";
+import { bytes, loadTexts, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
+
+await loadTexts("upkeep");
 
 // Nodes scan every 5 minutes, so opening a page needs no new scan.
 const MAX_AGE_S = 600;

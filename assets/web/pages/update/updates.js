@@ -4,11 +4,13 @@ import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { statusNote } from "../../components/status_note.js";
-import { t } from "../../i18n.js";
+import { loadTexts, t } from "../../i18n.js";
 import { isUpgraded } from "../../lazy_modules.js";
 import { stream, watchStream } from "../../store.js";
 import { releaseSources } from "./release_sources.js";
 import { isOpen, nodesSection, updateNote } from "./update_progress.js";
+
+await loadTexts("upkeep");
 
 const TABLES = ["update_run", "update_node", "update_mirror", "node_release", "node_away", "member"];
 

@@ -59,7 +59,7 @@ function silenceLine(silence) {
 export const silencesPage = () =>
   alertPage("silences", () => [
     loadedList({
-      path: "/v1/alert-silences",
+      path: "/v1/alert-silences?limit=200",
       tables: ["alert_silence"],
       title: t("alerts.tab.silences"),
       lines: (silences) => silences.map(silenceLine),

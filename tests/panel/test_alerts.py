@@ -253,7 +253,7 @@ def test_pages_are_accessible(open_panel: OpenPanel, node: Node, tmp_path: Path,
         page.wait_for_selector(".entry-line .bad")
         violations += check(page, f"alerts-channels-{look[0]}")
         page.click("[data-key=add]")
-        page.keyboard.press("Enter")
+        page.get_by_role("menuitem").first.click()
         page.wait_for_selector("dialog [name=to]")
         violations += check(page, f"alerts-channel-add-{look[0]}")
         node.call("DELETE", "/v1/alert-channels/hook")

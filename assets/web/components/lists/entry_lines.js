@@ -29,6 +29,7 @@ export function moreMenu(name, items) {
     .filter((item) => item && isAllowed(item[1]))
     .map(([key, , action, danger]) => ({ text: t(key), action, danger }));
   const label = t("more.for", { name });
-  const button = h("button", { type: "button", class: "btn square compact", "aria-label": label }, icon("more"));
+  const props = { type: "button", class: "btn square compact", "aria-label": label, "data-key": label };
+  const button = h("button", props, icon("more"));
   return entries.length ? menu(writeButton(button), label, entries) : [];
 }

@@ -13,9 +13,18 @@ export function loadedList({ path, tables, title, lines, emptyText, button = () 
   const error = errorBox();
   const loading = h("p", { class: "muted" }, t("loading"));
   const list = h("div", {}, loading);
-  function show({ items, next }) {
+  let waiting = null;
+  // An answer waits while a menu is open, since drawing would close it.
+  function draw() {
+    if (!waiting || list.querySelector(":popover-open")) return;
+    replaceKeepingFocus(list, [section(title, lines(waiting.items, Boolean(waiting.next)), emptyText, button())]);
+    waiting = null;
+  }
+  list.addEventListener("toggle", draw, true);
+  function show(answer) {
     error.clear();
-    replaceKeepingFocus(list, [section(title, lines(items, Boolean(next)), emptyText, button())]);
+    waiting = answer;
+    draw();
   }
   function fail(problem) {
     loading.remove();

@@ -78,6 +78,12 @@ def version_key(version: str) -> tuple[tuple[int, ...], bool, str, int]:
     return tuple(map(int, numbers.split("."))), not suffix, stage, int(suffix.removeprefix(stage) or -1)
 
 
+def package_version(name: str) -> str:
+    """Return what a program calls itself as RPM writes it: 0.4.0rc1 is 0.4.0~rc1. It is "0" without a number."""
+    found = re.match(VERSION_PATTERN, re.sub(r"(?<=[0-9])\.?(?=[a-z])", "~", name, count=1))
+    return found[0] if found else "0"
+
+
 def is_newer(version: str, than: str) -> bool:
     """Return whether ``version`` comes after ``than``."""
     return version_key(version) > version_key(than)

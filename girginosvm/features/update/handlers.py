@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final
@@ -13,7 +12,7 @@ from girginosvm import __version__
 from girginosvm.core.access import Actor
 from girginosvm.core.downloads import Attachment
 from girginosvm.core.errors import Conflict, Invalid, NoQuorum, NotFound, SafetyCheckFailed
-from girginosvm.core.host.release_types import VERSION_PATTERN, ListedRelease, is_newer, version_key
+from girginosvm.core.host.release_types import ListedRelease, is_newer, package_version, version_key
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.context import NodeContext
@@ -31,10 +30,10 @@ _NO_MIRROR_HINT: Final = phrase(
 
 
 async def _installed(context: NodeContext) -> dict[str, str]:
-    """Return the release of each node. Of a name such as 0.4.0.dev0 only the numbers count."""
+    """Return the release of each node, as RPM writes it."""
     own = await context.releases.installed()
     named = await context.read(installed_releases) | {context.node: own.version if own else __version__}
-    return {node: found[0] if (found := re.match(VERSION_PATTERN, name)) else "0" for node, name in named.items()}
+    return {node: package_version(name) for node, name in named.items()}
 
 
 async def check_for_update(context: NodeContext, request: requests.CheckForUpdate, _: Actor) -> responses.UpdateCheck:

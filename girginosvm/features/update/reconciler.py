@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 from girginosvm import __version__
 from girginosvm.core.errors import Conflict, HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
-from girginosvm.core.host.release_types import ReleaseAction, ReleaseRequest, ReleaseResult, is_newer
+from girginosvm.core.host.release_types import ReleaseAction, ReleaseRequest, ReleaseResult, is_newer, package_version
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
@@ -207,12 +207,12 @@ class _Part:
 
     async def _installed(self) -> str:
         installed = await self._context.releases.installed()
-        return installed.version if installed else __version__
+        return installed.version if installed else package_version(__version__)
 
     async def _has_goal(self) -> bool:
         """A node that has joined during the update may even have a newer release."""
         installed = await self._installed()
-        if installed == self._goal != __version__ and not self._context.settings.fake_host:
+        if installed == self._goal != package_version(__version__) and not self._context.settings.fake_host:
             # Its host has failed to return from another release, and still has the bundle from before.
             detail = phrase(
                 "the node runs {running} instead of {release}; run: bash /var/lib/girginosvm/installer/install.sh",

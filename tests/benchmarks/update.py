@@ -35,7 +35,7 @@ def measure() -> None:
 
 
 def _cost(cluster: UpdateCluster, guest: str, action: Callable[[], object], release: str) -> Cost:
-    with cluster.pinging(guest) as lost, Writers(cluster.hosts) as writers:
+    with cluster.pinging(guest) as lost, Writers(cluster.hosts, interval_s=0.1) as writers:
         began_s = time.monotonic()
         action()
         duration_s = time.monotonic() - began_s

@@ -43,7 +43,7 @@ def test_failed_update_is_undone_and_good_one_is_rolled_back_while_guest_and_wri
     center = cluster.center
     address = cluster.start_guest(tiny)
     guest = center.qemu_processes()
-    with cluster.pinging(address) as lost_pings, Writers(cluster.hosts) as writers:
+    with cluster.pinging(address) as lost_pings, Writers(cluster.hosts, interval_s=1) as writers:
         assert AGENT_FAULT in cluster.update("apply", "--backup", "--file", bundle_path(BROKEN), code=9)
         assert releases(cluster) == {OLD}
         cluster.update("rollback")

@@ -26,7 +26,6 @@ from tests.support.node_processes import LocalApi
 
 SERVER_ADDRESS: Final = "10.77.0.2"  # on the switch
 PINGS_PER_S: Final = 10
-_WRITE_INTERVAL_S: Final = 0.1
 
 
 def api(host: UpdateHost) -> LocalApi:
@@ -121,8 +120,9 @@ class UpdateCluster(contextlib.ExitStack):
 class Writers(contextlib.ExitStack):
     """Creates tokens through each host all the time, and records those that are acknowledged."""
 
-    def __init__(self, hosts: list[UpdateHost]) -> None:
+    def __init__(self, hosts: list[UpdateHost], *, interval_s: float) -> None:
         super().__init__()
+        self._interval_s = interval_s
         self.acknowledged: dict[str, float] = {}  # the time of each token, by its name
         self._stop = threading.Event()
         self._began_s = time.monotonic()
@@ -137,7 +137,7 @@ class Writers(contextlib.ExitStack):
         self._stop.set()
 
     def _write(self, host: UpdateHost) -> None:
-        while not self._stop.wait(_WRITE_INTERVAL_S):
+        while not self._stop.wait(self._interval_s):
             name = f"token-{uuid.uuid4()}"
             with contextlib.suppress(OSError, json.JSONDecodeError):  # its agent is restarting
                 if api(host).request("POST", "/v1/tokens", {"name": name, "role": "viewer"})[0] < 300:

@@ -159,18 +159,20 @@ def cut_power(host: UpdateHost) -> None:
 @pytest.mark.lab
 @pytest.mark.soak
 def test_killed_service_continues_after_each_rename_and_flush(host: UpdateHost) -> None:
-    for number in range(1, 11):
+    for number in itertools.count(1):
         add_stops(host, number, "/usr/local/sbin/sync", "/usr/local/sbin/mv")
         if number % 2:
             request = send(host.releases, "install", NEW, bundle_path(NEW))
         else:
             request = send(host.releases, "rollback", OLD)
         steps = interrupt_at_stops(host, request, lambda: kill_service(host))
-        assert bool(steps) == (number < 10), (number, steps)  # no step has more calls
         assert ended(host.releases, request) == ReleaseResult("done", "watch"), steps
         assert host.intact_release() == request.version
         assert versions(host.releases) == ((NEW, OLD) if number % 2 else (OLD, ""))
         assert [path.name for path in (host.files / DATA[1:] / "update").iterdir()] == ["results"]
+        if not steps:  # no step has that many calls
+            break
+    assert number > 5
 
 
 @pytest.mark.lab

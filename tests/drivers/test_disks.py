@@ -121,7 +121,7 @@ async def test_member_that_is_pulled_is_missing(bench: Bench) -> None:
 async def test_replaced_disk_stops_alarming_and_new_one_inherits_no_errors(bench: Bench) -> None:
     bench.hardware.replace_in_array("BRAVO", "DELTA")
     health = await bench.node.check()
-    assert (health.verdict, part_of(health, "DELTA").pools) == ("ok", ["thin"])
+    assert (health.verdict, problems(health), part_of(health, "DELTA").pools) == ("ok", {}, ["thin"])
     assert bench.node.engine.rows("SELECT 1 FROM storage_health WHERE serial = 'BRAVO' OR state <> 'ok'") == []
 
 

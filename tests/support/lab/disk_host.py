@@ -76,8 +76,8 @@ class DiskHost(KernelHost):
     def prepare(self, fast: str) -> None:
         """Create the storage, with the directory pool at ``fast``, and start systemd with only the scan's socket."""
         compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)
-        self.pull("DELTA")
         self.run("modprobe", "--all", "nvme", "ata_piix", "sd_mod", "raid1", "dm_thin_pool")
+        self.pull("DELTA")
         names = [self.name_of(serial) for serial in _SERIALS[:3]]
         self.run("sh", "-ec", _BUILD_STORAGE, "sh", fast, *names, timeout=180)
         self.run("sh", "-ec", _START_SYSTEMD, "sh", CHECKOUT, sys.executable, timeout=180)
@@ -112,7 +112,8 @@ class DiskHost(KernelHost):
         assert "error reading" in errors, errors
 
     def pull(self, serial: str) -> None:
-        self.run("sh", "-c", f"echo 1 >{_pci_device(serial)}/remove")
+        self.name_of(serial)
+        self.run("sh", "-c", f"echo {_pci_address(serial)} >/sys/bus/pci/drivers/nvme/unbind")
 
     def fail_in_array(self, serial: str) -> None:
         self.run("mdadm", "/dev/md0", "--fail", f"/dev/{self.name_of(serial)}")
@@ -121,9 +122,7 @@ class DiskHost(KernelHost):
         self.run(
             "sh", "-ec", "for state in $(grep -l faulty /sys/block/md0/md/dev-*/state); do echo remove >$state; done"
         )
-        # A rescan of the bus finds both, so the old one must not get a driver.
-        self.run("sh", "-c", "cd /sys/bus/pci; echo 0 >drivers_autoprobe; echo 1 >rescan")
-        self.run("sh", "-c", f"echo {_pci_device(new).rpartition('/')[2]} >/sys/bus/pci/drivers_probe")
+        self.run("sh", "-c", f"echo {_pci_address(new)} >/sys/bus/pci/drivers/nvme/bind")
         self.run("mdadm", "/dev/md0", "--add", f"/dev/{self.name_of(new)}")
         self.run("sh", "-c", "until grep -qx 0 /sys/block/md0/md/degraded; do sleep 0.2; done", timeout=180)
 
@@ -147,5 +146,5 @@ class DiskHost(KernelHost):
         return (*options, "-device", "ide-hd,drive=ECHO,serial=ECHO")
 
 
-def _pci_device(serial: str) -> str:
-    return f"/sys/bus/pci/devices/0000:00:{_FIRST_SLOT + _SERIALS.index(serial):x}.0"
+def _pci_address(serial: str) -> str:
+    return f"0000:00:{_FIRST_SLOT + _SERIALS.index(serial):x}.0"

@@ -40,6 +40,10 @@ ENDS_GUESTS = "daemon/guest_shutdown.py: nothing continues it; the host goes off
 REASONS = {
     "address.unlink": "removes the socket of an open backup, which the next worker would remove as well",
     "has_quorum": "asks the raft process for the newest index, and changes nothing",
+    "context.has_leader": "asks the raft process for its status, and changes nothing",
+    "context.propose": PROPOSES,
+    "self._run_checks": "the checks of doctor read the database and the host, and change nothing",
+    "hand_over_before_stop": "a leader that is killed during it is replaced by an election, as at any other time",
     "self._changes.get": IN_PROCESS,
     "self._applied_index.advance": IN_PROCESS,
     "self._applied_index.wait_for": IN_PROCESS,

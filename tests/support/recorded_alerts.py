@@ -29,6 +29,7 @@ def record_alerts(log: LogRecorder) -> None:
         log.advance_time(1000)
     alert = log.engine.reader.value("SELECT id FROM alert")
     log.run(AcknowledgeAlert(alert=alert), actor=ADA)
+    log.run(AcknowledgeAlert(alert=alert, undo=True), actor=ADA)
     log.run(EndSilence(silence=silence), actor=ADA)
     log.run(TidyAlerts())
     log.run(ReportFindings(node=NODE))

@@ -13,6 +13,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result", "created_by"),
     "alert list": ("severity", "state", "rule", "since", "text", "id"),
     "alert rule list": ("name", "enabled", "severity", "delay", "alerts", "text"),
+    "alert silence list": ("rule", "object_name", "until", "created_by", "reason", "id"),
     "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
     "backup key list": ("id", "current", "origin", "created_at", "confirmed_at"),
     "backup destination list": ("name", "kind", "location", "id"),

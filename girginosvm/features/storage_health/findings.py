@@ -60,7 +60,9 @@ RULES: Final = {
         phrase("the array lacks a disk"),
         phrase("replace the disk, and add the new one: mdadm /dev/{name} --add DEVICE", name="NAME"),
     ),
-    "pool-problem": Rule("fail", phrase("the pool cannot be used"), phrase("girginosvm storage pool list")),
+    "pool-problem": Rule(
+        "fail", phrase("the pool cannot be used"), phrase("girginosvm storage pool list shows the reason")
+    ),
     "device-lost": Rule("fail", phrase("a disk below it has vanished"), _CABLES),
     "unreadable": Rule("fail", phrase("its file system or volume group cannot be read"), _REPAIR),
     "read-only": Rule("fail", phrase("its file system is read-only"), _REPAIR),
@@ -110,7 +112,9 @@ RULES: Final = {
 
 def rule_of(code: str) -> Rule:
     """Return the rule of a code. A node of a later release may have reported one that this release does not know."""
-    return RULES.get(code) or Rule("unknown", phrase("{text}", text=code), phrase("girginosvm storage health"))
+    return RULES.get(code) or Rule(
+        "unknown", phrase("{text}", text=code), phrase("run girginosvm storage health on that node")
+    )
 
 
 def title_of(part: StoragePart) -> Message:

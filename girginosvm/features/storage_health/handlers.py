@@ -42,9 +42,7 @@ def _find_member(members: list[WatchedMember], text: str) -> WatchedMember:
     for member in exact or members:
         if text.lower() in (member.id, member.name.lower()):
             return member
-    raise NotFound(
-        "node-missing", phrase("node {node} does not exist", node=text), hint=phrase("girginosvm membership status")
-    )
+    raise NotFound("node-missing", phrase("node {node} does not exist", node=text), hint="girginosvm membership status")
 
 
 async def _parts_of(context: NodeContext, member: WatchedMember, max_age_s: int, actor: Actor) -> list[PartHealth]:

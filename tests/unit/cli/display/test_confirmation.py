@@ -174,6 +174,7 @@ def test_every_destructive_command_has_preview(
         "/v1/retention",
         "/v1/backup-destinations/x",
         "/v1/backup-keys/x",
+        "/v1/alert-channels/x",
         "/v1/backups/x",
         "/v1/vm-backups/x",
         "/v1/vm-backups/x/restore",

@@ -576,6 +576,8 @@ export default {
   "migrate the VM to that node, or restore a copy with --name": "sanal makineyi o düğüme taşıyın ya da --name ile bir kopya olarak geri yükleyin",
   "VM {name} had no interface in network {network}": "{name} sanal makinesinin {network} ağında arayüzü yoktu",
   "see girginosvm vm list --foreign, or restore a copy with --name": "girginosvm vm list --foreign çıktısına bakın ya da --name ile başka bir adla geri yükleyin",
+  "girginosvm storage pool list shows the reason": "nedenini girginosvm storage pool list gösterir",
+  "run girginosvm storage health on that node": "o düğümde girginosvm storage health komutunu çalıştırın",
   "name the new VM with --name, or restore in place with --replace": "yeni sanal makineye --name ile ad verin ya da --replace ile yerinde geri yükleyin",
   "name the new VM with --name": "yeni sanal makineye --name ile ad verin",
   "create it, or choose another one with --network {old}=NETWORK": "ağı oluşturun ya da --network {old}=AĞ ile başka bir ağ seçin",

@@ -14,6 +14,7 @@ from girginosvm.cli.client import Client, open_upload
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError, usage_error
+from girginosvm.core.parsing.text import redact_url
 
 _POLL_S: Final = 0.5
 _MAX_OUTAGE_S: Final = 600.0  # an agent that fails with the new release answers again after its host has returned
@@ -69,6 +70,11 @@ def _upload(path: str, client: Client) -> str:
             return str(client.upload("POST", "/v1/update/bundles", file, "").value["bundle"])
     except OSError as error:
         raise usage_error(f"cannot read {path}: {error.strerror}") from error
+    except CliError as error:
+        if error.code != "body-empty":
+            raise
+        name = "standard input" if path == "-" else redact_url(path)
+        raise CliError("Invalid", "body-empty", f"{name} is empty", hint="download the bundle again") from error
 
 
 def follow(

@@ -23,7 +23,6 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("cli/catalogue.py", "problem.code"): [],
     ("cli/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
     ("features/update/bundles.py", "error.code"): [],
-    ("features/update/mirror.py", "error.code"): [],
     ("features/disk_change/handlers.py", "row['problem_code']"): [],
     ("daemon/api/executor.py", "f'{resource}-missing'"): [f"{resource}-missing" for resource in REGISTRY.resolvers],
     ("hypervisor/libvirt/connection.py", "code"): ["domain-missing", "libvirt-unreachable", "libvirt-refused"],

@@ -182,7 +182,10 @@ def test_single_node_refuses_bad_releases_and_keeps_its_level_so_that_a_rollback
     assert refusal(publisher.bundle("0.0.1")) == "release-older"
     assert refusal(publisher.bundle(__version__)) == "release-installed"
     assert refusal() == "update-no-mirror"
-    assert node.call("PUT", "/v1/update/mirror", {"url": "https://ada:secret@mirror.test"})["code"] == "source-invalid"
+    with_password = node.call("PUT", "/v1/update/mirror", {"url": "https://ada:secret@mirror.test"})
+    assert with_password["code"] == "update-mirror-invalid"
+    (empty := tmp_path / "empty.sh").touch()
+    assert f"{empty} is empty" in run(node, "apply", "--file", empty, code=2)
     node.call("PUT", "/v1/update/mirror", {"url": mirror.url})
     publisher.write_list(expires_at="2020-01-01T00:00:00Z")
     assert refusal() == "release-expired"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
@@ -13,6 +13,8 @@ from girginosvm.features.update import service
 from girginosvm.features.update.records import COMPLETE, Update, find_update, node_updates
 from girginosvm.features.update.responses import UpdateChanged
 from girginosvm.state.tx import Tx
+
+MAX_MIRROR_URL_LENGTH: Final = 1000
 
 
 def _changed(tx: Tx, update: Update) -> UpdateChanged:
@@ -155,7 +157,10 @@ class AbandonUpdate(Command, frozen=True, kw_only=True):
 class SetUpdateMirror(Command, frozen=True, kw_only=True):
     """It is contacted only by `update check` and `update apply`. It needs no trust: its files are signed."""
 
-    url: Annotated[str, field("The http(s) URL of the directory with releases.json.", min_length=1, max_length=1000)]
+    url: Annotated[
+        str,
+        field("The http(s) URL of the directory with releases.json.", min_length=1, max_length=MAX_MIRROR_URL_LENGTH),
+    ]
 
     def apply(self, tx: Tx) -> dict[str, str]:
         tx.execute("INSERT OR REPLACE INTO update_mirror VALUES (1, ?)", (self.url,))

@@ -14,22 +14,33 @@ from girginosvm.core.parsing.text import redact_url
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.update.commands import MAX_MIRROR_URL_LENGTH
 from girginosvm.hypervisor.storage import mirror_client
 
 _MAX_LIST_BYTES: Final = 1 << 20
 _CHUNK_BYTES: Final = 1 << 20
+_SET_HINT: Final = "girginosvm update mirror set URL"
+_FAILURE_HINT: Final = phrase("check the mirror and its URL; or use a file: girginosvm update apply --file BUNDLE")
 
 
 def normalize_url(text: str) -> str:
-    """Return the URL of a mirror's directory, also if the text names the list in it. Raises Invalid."""
+    """Return the URL of a mirror's directory, also if the text names the list in it. Raises Invalid.
+
+    Its path is percent-encoded, as a browser does it."""
     scheme, separator, rest = text.strip().removesuffix(RELEASE_LIST_NAME).rstrip("/").partition("://")
-    url = scheme.lower() + separator + rest
-    with contextlib.suppress(Invalid, ValueError):
-        if mirror_client.is_url(url) and urlsplit(mirror_client.validate_source(url)).port != 0:
-            return url
+    host, slash, path = rest.partition("/")
     shown = redact_url(text).partition("?")[0]
     detail = phrase("{url} is not an http(s) URL without user name, password and query", url=shown)
-    raise Invalid("source-invalid", detail, errors=(field_error("/url", detail),))
+    with contextlib.suppress(Invalid, ValueError):
+        url = scheme.lower() + separator + host + slash + quote(path, safe="/%?#")
+        if not host.rpartition("@")[2].isascii():
+            detail = phrase("the host name in {url} has letters outside ASCII; write it in its xn-- form", url=shown)
+        elif len(url) > MAX_MIRROR_URL_LENGTH:
+            detail = phrase("the URL has more than {limit} characters when encoded", limit=MAX_MIRROR_URL_LENGTH)
+        elif mirror_client.is_url(url) and urlsplit(mirror_client.validate_source(url)).port != 0:
+            return url
+    hint = "girginosvm update mirror set https://mirror.example.net/girginosvm"
+    raise Invalid("update-mirror-invalid", detail, errors=(field_error("/url", detail),), hint=hint)
 
 
 def file_url(mirror: str, name: str) -> str:
@@ -40,13 +51,16 @@ def file_url(mirror: str, name: str) -> str:
 async def download(url: str) -> AsyncGenerator[bytes, None]:
     """Yield a file of the mirror. An administrator has named it, so it may also be on this host."""
     try:
-        response = await asyncio.to_thread(mirror_client.http_response, url, {}, trusted=(url,))
+        with await asyncio.to_thread(mirror_client.http_response, url, {}, trusted=(url,)) as response:
+            while chunk := await asyncio.to_thread(response.read, _CHUNK_BYTES):
+                yield chunk
     except SafetyCheckFailed as error:
         detail = phrase("{url} is at an address that no mirror may have, such as a link-local one", url=url)
-        raise SafetyCheckFailed(error.code, detail, hint="girginosvm update mirror set URL") from error
-    with response:
-        while chunk := await asyncio.to_thread(response.read, _CHUNK_BYTES):
-            yield chunk
+        raise SafetyCheckFailed("update-mirror-address", detail, hint=_SET_HINT) from error
+    except HostError as error:  # the client's codes lead to pages about images
+        if error.code == "mirror-refused":
+            raise HostError("update-mirror-refused", error.detail, hint=_FAILURE_HINT) from error
+        raise HostError("update-mirror-away", error.detail, hint=_FAILURE_HINT) from error
 
 
 async def _read_small_file(url: str) -> bytes:
@@ -55,7 +69,8 @@ async def _read_small_file(url: str) -> bytes:
         async for chunk in chunks:
             data += chunk
             if len(data) > _MAX_LIST_BYTES:
-                raise HostError("mirror-refused", phrase("{url} is larger than 1 MiB", url=url))
+                detail = phrase("{url} is larger than 1 MiB", url=url)
+                raise HostError("update-mirror-refused", detail, hint=_FAILURE_HINT)
     return bytes(data)
 
 

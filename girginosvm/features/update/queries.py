@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.action import Query, action
 from girginosvm.features.membership.service import members
-from girginosvm.features.node.service import unreachable_nodes
+from girginosvm.features.node.service import stale_nodes
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.update.records import (
     OPEN,
@@ -38,7 +38,7 @@ class ShowUpdate(Query, frozen=True, kw_only=True):
     etag_rows: ClassVar = (("update_run", "one"), ("update_mirror", "one"))
 
     def fetch(self, reader: Reader) -> UpdateStatus:
-        rows, away = {row.node: row for row in node_updates(reader)}, unreachable_nodes(reader)
+        rows, away = {row.node: row for row in node_updates(reader)}, stale_nodes(reader)
         releases = installed_releases(reader)
         nodes = [
             _with_progress(

@@ -149,12 +149,17 @@ class _Part:
             if not await self._hand_over():
                 break
             await asyncio.sleep(_POLL_S)
-        while await self._obstacle():
+        while True:
+            while await self._obstacle():
+                await self._require_turn()
+                await asyncio.sleep(_POLL_S)
+            # The answer comes when this node has applied the entry. So what it reads next is current, even after a
+            # long absence. That can take any time, during which another voter may fail.
+            await self._deliver("working", step="prepare")
             await self._require_turn()
-            await asyncio.sleep(_POLL_S)
-        # The answer comes when this node has applied the entry. So the row is current, even after a long absence.
-        await self._deliver("working", step="prepare")
-        await self._require_turn()
+            if not await self._obstacle():
+                return
+            await self._deliver("working")  # the leader says what a turn waits for only while that has no step
 
     async def _require_turn(self) -> None:
         """Raise Conflict if the leader has given the turn up, or a user no longer wants this release."""

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.update import bundles
@@ -206,6 +207,41 @@ def test_node_that_waits_in_its_turn_says_why_and_installs_nothing_that_is_no_lo
         cluster.run(decision())
         await cluster.run_for(40)
         assert (cluster.turns, cluster.status.level_held) == ([], False)
+
+    simulate(scenario)
+
+
+def test_node_does_not_restart_if_another_voter_fails_while_it_announces_the_restart(simulate):
+    async def scenario(cluster):
+        def fail_once(node):
+            if cluster.status.nodes[1].step == "prepare":
+                cluster.on_step = lambda node: None
+                cluster.nodes[2].stop(60)
+
+        cluster.on_step = fail_once
+        await cluster.apply()
+        await cluster.wait_until(lambda: cluster.nodes[2].agent is None)
+        await cluster.run_for(40)
+        assert (cluster.turns, "would cost the quorum" in cluster.status.why) == ([], True)
+        await cluster.reach("installed")
+
+    simulate(scenario)
+
+
+def test_turn_outlasts_a_report_of_progress_that_fails(simulate):
+    async def scenario(cluster):
+        run, refused = cluster.run, []
+
+        def refuse_progress(command, node=""):
+            if getattr(command, "step", "") in ("install", "watch"):
+                refused.append(node)
+                raise Conflict("refused", "the report was not taken")
+            return run(command, node)
+
+        cluster.run = refuse_progress
+        await cluster.apply()
+        await cluster.reach("installed")
+        assert (set(refused), cluster.turns) == ({node.id for node in cluster.nodes}, ["n2", "n3", "n1"])
 
     simulate(scenario)
 

@@ -266,9 +266,11 @@ class UpdatingCluster:
         """Wait until the update has a state, and no reachable node has anything left to do."""
 
         def has_ended():
-            status = self.status
+            status, away = self.status, {node.id for node in self._away}  # simulated nodes send no heartbeats
             busy = ("turn",) if state in ("stopped", "abandoned") else ("turn", "pending", "ready")
-            return status.state == state and not any(node.state in busy and node.reachable for node in status.nodes)
+            return status.state == state and not any(
+                node.state in busy and node.id not in away for node in status.nodes
+            )
 
         await self.wait_until(has_ended, seconds)
 

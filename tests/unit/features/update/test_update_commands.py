@@ -23,6 +23,7 @@ from girginosvm.features.update.plan import Facts
 from girginosvm.features.update.queries import ShowUpdate
 from girginosvm.features.update.service import find_stoppage
 from girginosvm.features.update_turns import holds_level
+from girginosvm.state.reader import Viewpoint
 from tests.support import next_release
 from tests.support.feature_engine import NODE, Engine
 from tests.support.member_records import FIRST, SECOND, THIRD
@@ -158,3 +159,10 @@ def test_other_mirror_is_refused_without_showing_a_secret(text: str) -> None:
     with pytest.raises(Invalid) as caught:
         normalize_url(text)
     assert "secret" not in caught.value.detail
+
+
+def test_node_without_a_quorum_calls_only_itself_reachable(engine: Engine) -> None:
+    reader = engine.reader
+    assert all(node.reachable for node in ShowUpdate().fetch(reader).nodes)
+    reader.viewpoint = Viewpoint(SECOND, True)
+    assert [node.id for node in ShowUpdate().fetch(reader).nodes if node.reachable] == [SECOND]

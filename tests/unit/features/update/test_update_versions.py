@@ -31,6 +31,14 @@ def test_release_candidate_can_be_followed_by_the_next_one(release: str, code: s
     assert (refusal.code if refusal else "") == code
 
 
+@pytest.mark.parametrize("text", ["", "unknown", "0.4.0+git.1a2b", "0.4.0.dev3", "0.4.0-1.el10", "1" * 30, "sürüm"])
+def test_unusual_version_of_another_node_gives_an_ordinary_answer(text: str) -> None:
+    installed = asyncio.run(handlers._installed(node_with_bundle("0.4.0", other_runs=text)))
+    refusal = handlers._refusal("0.3.0", installed.values())
+    assert refusal is not None
+    assert refusal.code == "release-older"
+
+
 def test_node_is_done_only_if_it_runs_the_release_of_its_bundle(monkeypatch: pytest.MonkeyPatch) -> None:
     update: Any = SimpleNamespace(id="u", to_release="0.4.0")
     row: Any = SimpleNamespace(is_rollback=True, from_release="0.4.0~rc1", turn_at_ms=1, step="")

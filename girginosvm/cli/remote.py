@@ -49,7 +49,8 @@ def _fetch_pages(invocation: Invocation, client: Client, console: Console) -> di
         if not next_cursor or (row_limit is not None and len(rows) >= row_limit):
             break
         query["cursor"] = next_cursor
-    return {"items": rows, **({"next": next_cursor} if next_cursor else {})}
+    rest = {"next": next_cursor, "outdated": page.get("outdated")}
+    return {"items": rows} | {name: value for name, value in rest.items() if value}
 
 
 def _max_newest_rows(invocation: Invocation, console: Console) -> int:
@@ -100,12 +101,21 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if command["name"] == "vm migrate" and isinstance(value, dict) and value.get("node"):
         with contextlib.suppress(CliError):
             value["node"] = client.get(f"/v1/nodes/{value['node']}").value["name"]
+    if command["name"] == "alert rule set":
+        with contextlib.suppress(CliError):
+            value |= _rule_settings(client, value["rule"])
     if value is not None:
         console.print_result(_with_given_names(value, invocation) if invocation.is_table else value, invocation)
     print_disk_hint(invocation, console)
     if options._no_wait or invocation.values.get("rehearse"):
         return 0
     return _wait_for_membership(client, invocation, value, console)
+
+
+def _rule_settings(client: Client, name: str) -> dict[str, Any]:
+    """Return the settings of an alert rule. The answer to a change lacks them: the log does not know the defaults."""
+    rules = client.get("/v1/alert-rules").value["items"]
+    return {key: rule[key] for rule in rules if rule["name"] == name for key in ("enabled", "severity", "delay")}
 
 
 def _install_node(invocation: Invocation, client: Client, console: Console) -> int:

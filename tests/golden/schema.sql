@@ -30,7 +30,7 @@ CREATE TABLE alert_notice (
   position INTEGER PRIMARY KEY, alert TEXT NOT NULL, kind TEXT NOT NULL, rule TEXT NOT NULL, severity TEXT NOT NULL,
   resource TEXT NOT NULL, object TEXT NOT NULL, object_name TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, at_ms INTEGER NOT NULL
-) STRICT;
+, cleared_ms INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE TABLE alert_rule (
   name TEXT PRIMARY KEY, enabled INTEGER, delay_ms INTEGER, severity TEXT
 ) STRICT, WITHOUT ROWID;

@@ -84,7 +84,9 @@ def test_channels_are_added_tested_changed_and_removed_and_keep_their_secrets(
     assert [output.returncode for output in outputs] == [0, 9, 0, 0, 0], outputs
     assert "has refused the sign-in" in failed.stderr
     assert "failing" in listed.stdout
-    assert [mail.message["Subject"] for mail in server.mails] == ["[TEST] n1: node n1 can send alerts to channel mail"]
+    assert [mail.message["Subject"] for mail in server.mails] == [
+        "[TEST] cluster of n1: node n1 can send alerts to channel mail"
+    ]
     assert server.mails[0].recipients == ["ops@example.org", "night@example.org"]
     assert finding(node)["code"] == "channels.ok"
 
@@ -123,7 +125,7 @@ def test_alerts_outlive_the_leader_and_the_quorum(
     second.call("POST", CHANNELS, server.fields | {"name": "mail"})
     # The database learns a moment later who votes.
     second.wait_until(lambda: len(second.call("POST", f"{CHANNELS}/mail/test", {})["sent_by"]) == 3, "three tests")
-    assert sorted(mail.message["Subject"].split()[3] for mail in server.mails[-3:]) == ["n1", "n2", "w"]
+    assert sorted(mail.message["Subject"].split()[5] for mail in server.mails[-3:]) == ["n1", "n2", "w"]
     server.mails.clear()
     second.call("PATCH", "/v1/alert-rules/node-unreachable", {"delay": "0s"})
 
@@ -139,7 +141,7 @@ def test_alerts_outlive_the_leader_and_the_quorum(
         ("node-unreachable", first_name)
     ]
     second.wait_until(lambda: server.mails, "the e-mail")
-    assert server.mails[0].message["Subject"].startswith(f"[CRITICAL] n1: node {first_name} ")
+    assert server.mails[0].message["Subject"].startswith(f"[CRITICAL] cluster of n1: node {first_name} ")
 
     def of_outage() -> list[Any]:
         return [notice for notice in receiver.notices() if notice["rule"] == "no-quorum"]
@@ -155,7 +157,7 @@ def test_alerts_outlive_the_leader_and_the_quorum(
         second.stop()
         witness.wait_until(lambda: witness.killed, "the crash before the message")
         beats = len(monitor.calls)
-        subject = "[CRITICAL] n1: no quorum: node w has no leader, and cannot reach n1, n2"
+        subject = "[CRITICAL] cluster of n1: no quorum: node w has no leader, and cannot reach n1, n2"
         witness.wait_until(
             lambda: of_outage() and any(mail.message["Subject"] == subject for mail in server.mails), "the lost quorum"
         )

@@ -77,3 +77,14 @@ def test_critical_finding_of_a_follower_starts_and_ends_an_alert(start, tmp_path
     assert (alert["rule"], alert["text"]) == ("doctor", "node n2: the file of 1 image is missing on this node: tiny")
     hidden.rename(image)
     first.wait_for(f"/v1/alerts/{alert['id']}", lambda answer: answer["state"] != "active")
+
+
+def test_list_is_outdated_while_the_node_has_no_leader(start):
+    first, *others = start_voters(start, 3).values()
+    first.wait_for("/v1/alerts", lambda answer: answer["outdated"] is False)
+    for node in others:
+        node.pause()
+    first.wait_for("/v1/alerts", lambda answer: answer["outdated"])
+    for node in others:
+        node.resume()
+    first.wait_for("/v1/alerts", lambda answer: answer["outdated"] is False)

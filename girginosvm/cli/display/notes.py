@@ -8,6 +8,16 @@ from typing import Any, Final
 _LACP_DEAD_AFTER_MS: Final = 5000
 
 
+def result_warnings(command: str, result: Any) -> list[str]:
+    """Return the paragraphs that follow a result on stderr in every format, since it would mislead without them."""
+    if command == "alert list" and result.get("outdated"):
+        return [
+            "Warning: this node has no leader, so this list is outdated. Without a quorum no alert starts or ends. "
+            "To see why: girginosvm quorum"
+        ]
+    return []
+
+
 def result_notes(command: str, result: Any) -> list[str]:
     """Return the paragraphs that follow the result of a command on stderr."""
     if not isinstance(result, dict):

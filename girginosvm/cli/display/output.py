@@ -8,7 +8,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.columns import COLUMNS
-from girginosvm.cli.display.notes import result_notes
+from girginosvm.cli.display.notes import result_notes, result_warnings
 from girginosvm.cli.errors import CliError
 from girginosvm.core.parsing.units import GIB, MIB, format_size
 
@@ -91,7 +91,8 @@ class Console:
             terminal=self.stdout_is_tty,
             may_drop=not are_selected,
         )
-        for note in result_notes(invocation.command["name"], value) if invocation.is_table else ():
+        notes = result_notes(invocation.command["name"], value) if invocation.is_table else []
+        for note in (*notes, *result_warnings(invocation.command["name"], value)):
             self.stdout.flush()
             for line in ("", *wrap_on_terminal(note, 0, self.stderr_is_tty)):
                 self.print_message(line)
@@ -153,7 +154,7 @@ def _drop_message_parts(value: Any) -> Any:
     return {
         key: _drop_message_parts(item)
         for key, item in value.items()
-        if key not in dropped and not key.endswith("_said")
+        if key not in dropped and key != "said" and not key.endswith("_said")
     }
 
 

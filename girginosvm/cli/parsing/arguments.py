@@ -59,7 +59,8 @@ def _list_items(command: CliCommand, field: CommandField, given: list[Any], prog
     groups = [[value] for value in given]
     if field.get("ref") or field.get("separated"):
         separator = r"[,;\s]+" if field.get("separated") else ","  # node names may contain spaces
-        groups = [[part for part in re.split(separator, value) if part] for value in given]
+        # Recipients with names, such as `Ada Lovelace <ada@example.com>`, are separated by the node.
+        groups = [[value] if "<" in value else list(filter(None, re.split(separator, value))) for value in given]
     if any(group in ([], [""]) for group in groups) and not may_be_empty(command, field):
         raise usage_error(empty_message(f"--{field['flag']}"), f"{prog} --help")
     return [item for group in groups for item in group]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Final
 
 import msgspec
@@ -23,6 +24,8 @@ from girginosvm.state.tx import Tx
 MAX_SILENCES: Final = 200
 MAX_SILENCE_S: Final = 90 * 86_400
 MAX_DELAY_S: Final = 30 * 86_400
+# ``parse_duration_s`` cannot learn these words: released commands refuse them, and their outcomes must stay.
+_UNIT_WORD: Final = re.compile(r"(?<![a-z])(?:sec(?:ond)?|min(?:ute)?|hour|hr|day)s?(?![a-z])", re.IGNORECASE)
 
 
 def _invalid(pointer: str, detail: Message) -> Invalid:
@@ -31,7 +34,7 @@ def _invalid(pointer: str, detail: Message) -> Invalid:
 
 def _duration_ms(pointer: str, text: str, shortest_s: int, longest_s: int) -> int:
     try:
-        if shortest_s <= (seconds := parse_duration_s(text)) <= longest_s:
+        if shortest_s <= (seconds := parse_duration_s(_UNIT_WORD.sub(lambda word: word[0][0], text))) <= longest_s:
             return seconds * 1000
     except ValueError:
         pass

@@ -83,6 +83,7 @@ def _to_response(row: _Row) -> Alert:
         advice_said=advice,
         since=rfc3339(row.since_ms),
         started_at=rfc3339(row.started_ms),
+        cleared_at=_time(row.cleared_ms),
         ended_at=_time(row.ended_ms),
         repeats=row.repeats,
         acknowledged_by=row.acknowledged_by,
@@ -121,7 +122,7 @@ class ListAlerts(ListQuery, frozen=True, kw_only=True):
         sql = _SQL if self.all else f"{_SQL} WHERE ended_ms = 0 AND NOT is_hidden"
         request = msgspec.structs.replace(self, sort=self.sort or "-started_at")
         rows, cursor = load_page(_Row, reader, sql, _COLUMNS, request, sql_params=(reader.log_time_ms,))
-        return Alerts([_to_response(row) for row in rows], cursor, reader.applied_index)
+        return Alerts([_to_response(row) for row in rows], cursor, reader.applied_index, reader.viewpoint.cut_off)
 
 
 @action("GET /v1/alerts/{alert}", cli="alert show", permission="alert.read", summary="Show an alert", response=Alert)

@@ -68,6 +68,7 @@ class Notice(WithTexts, frozen=True, kw_only=True):
     object: str
     object_name: str
     since_ms: int  # when the cause began
+    cleared_ms: int  # when it was gone; 0 for a start, and if the rule was switched off
     at_ms: int
 
     @property

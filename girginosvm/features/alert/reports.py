@@ -159,6 +159,7 @@ def _write_notice(tx: Tx, alert: StoredAlert, kind: str) -> None:
         message=alert.message_json,
         advice=alert.advice_json,
         since_ms=alert.since_ms,
+        cleared_ms=alert.cleared_ms,
         at_ms=tx.log_time_ms,
     )
 

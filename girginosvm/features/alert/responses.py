@@ -17,7 +17,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
     ``advice_said`` are the same for translation. ``state``: `active`, `acknowledged`, `silenced`, `recovering` (the
     cause is gone, and the alert ends unless it comes back), `hidden` (another alert or planned work explains it), or
     `ended`. ``object`` identifies what it is about within its rule; for a VM or a node that is the ID. ``since``: when
-    the cause began. ``repeats``: how often it has come back."""
+    the cause began; ``cleared_at``: when it was gone. ``repeats``: how often it has come back."""
 
     id: str
     rule: str
@@ -33,6 +33,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
     advice_said: Message
     since: str
     started_at: str
+    cleared_at: str | None
     ended_at: str | None
     repeats: int
     acknowledged_by: str
@@ -41,11 +42,12 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Alerts(msgspec.Struct, frozen=True):
-    """One page of alerts."""
+    """One page of alerts. ``outdated``: the answering node has no leader, so alerts may be missing or over."""
 
     items: list[Alert]
     next: str
     applied_index: int
+    outdated: bool
 
 
 class AlertRule(msgspec.Struct, frozen=True, kw_only=True):

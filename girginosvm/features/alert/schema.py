@@ -52,4 +52,5 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(2, "ALTER TABLE alert_notice ADD COLUMN cleared_ms INTEGER NOT NULL DEFAULT 0;", level=3),
 )

@@ -19,7 +19,10 @@ class Cluster(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SentNotice(msgspec.Struct, frozen=True, kw_only=True):
-    """The start or the end of an alert. Both have the same ``alert``; ``since`` is when its cause began."""
+    """The start or the end of an alert. Both have the same ``alert``.
+
+    ``since`` is when its cause began, and ``cleared_at`` when it was gone, if that is known to be before ``at``.
+    """
 
     id: str
     alert: str
@@ -30,6 +33,7 @@ class SentNotice(msgspec.Struct, frozen=True, kw_only=True):
     object: str
     object_name: str
     since: str
+    cleared_at: str | None = None
     at: str
     text: str
     advice: str
@@ -60,4 +64,5 @@ def describe_cluster(reader: Reader, cluster: str, label: str) -> Cluster:
     """Return the cluster with the label of a channel. Without one, it is named after its center or its oldest node."""
     url = next((center.public_url for center in centers.list_centers(reader)), "")
     oldest = reader.value("SELECT name FROM node ORDER BY created_index, id LIMIT 1")
-    return Cluster(id=cluster, label=label or centers.host_of(url) or oldest or "girginosvm", url=url)
+    host = centers.host_of(url) or oldest
+    return Cluster(id=cluster, label=label or (f"cluster of {host}" if host else "girginosvm"), url=url)

@@ -128,6 +128,7 @@ def _to_sent(notice: Notice) -> SentNotice:
         object=notice.object,
         object_name=notice.object_name,
         since=rfc3339(notice.since_ms),
+        cleared_at=rfc3339(notice.cleared_ms) if notice.cleared_ms else None,
         at=rfc3339(notice.at_ms),
         text=notice.message.text[:_MAX_TEXT],
         advice=notice.advice.text[:_MAX_TEXT],

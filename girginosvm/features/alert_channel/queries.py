@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.parsing.text import fold_case
 from girginosvm.core.texts.stored_messages import decode_message, decode_text
 from girginosvm.features.alert_channel import records
 from girginosvm.features.alert_channel.records import ChannelRef, StoredChannel, StoredDelivery
@@ -27,8 +28,8 @@ _DELIVERY_COLUMNS: Final = {name: name for name in ("topic", "title", "state", "
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Find a channel by ID or name."""
-    row = records.find_channel(reader, text)
+    """Find a channel by ID or name, in any letter case."""
+    row = records.find_channel(reader, fold_case(text))
     return row.id if row else None
 
 

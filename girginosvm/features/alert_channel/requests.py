@@ -24,7 +24,7 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
     min_severity: Annotated[Severity | None, field("Send only alerts of at least this severity.")] = None
     label: Annotated[
         Annotated[str, field("", max_length=60)] | None,
-        field("What messages call this cluster; default: the host name of its center, or its oldest node."),
+        field("What messages call this cluster; default: `cluster of` and its center or its oldest node."),
     ] = None
     to: Annotated[_Recipients | None, field("email: addresses of the recipients.", separated=True)] = None
     sender: Annotated[_Line | None, field("email: address of the sender.", flag="from")] = None

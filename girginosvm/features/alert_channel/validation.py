@@ -42,6 +42,7 @@ SIGNING_PREFIX: Final = "whsec_"
 _SIGNING_KEY_BYTES: Final = range(24, 65)  # as Standard Webhooks asks
 _HOST_NAME: Final = re.compile(r"[a-z0-9_]([a-z0-9_.-]{0,251}[a-z0-9])?")
 _LOCAL_PART: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+(\.[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+)*")
+_QUOTED_NAME: Final = re.compile(r'"[^"<>]*" *(?=<)')  # it may have a comma
 _URL_CHARACTERS: Final = "%/:@!$&'()*+,;=?[]"
 
 
@@ -155,7 +156,7 @@ def _address(text: str) -> str:
 
 
 def _recipients(texts: tuple[str, ...]) -> tuple[str, ...]:
-    parts = (part for text in texts for part in re.split("[,;]", text) if part.strip())
+    parts = (part for text in texts for part in re.split("[,;]", _QUOTED_NAME.sub("", text)) if part.strip())
     addresses = tuple(dict.fromkeys(map(_address, parts)))
     if len(addresses) > MAX_RECIPIENTS:
         raise ValueError(phrase("a channel has at most {count} recipients", count=MAX_RECIPIENTS))

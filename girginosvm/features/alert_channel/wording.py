@@ -78,7 +78,9 @@ def _heading(notice: SentNotice) -> str:
 def _paragraph(notice: SentNotice) -> str:
     lines = [f"{_heading(notice)}: {one_line(notice.text)}"]
     if notice.kind == "end":
-        lines.append(f"  This is over. It lasted from {_time(notice.since)} to {_time(notice.at)}.")
+        lines.append(
+            f"  This is over. It lasted from {_time(notice.since)} to {_time(notice.cleared_at or notice.at)}."
+        )
     else:
         lines.append(f"  Since: {_time(notice.since)}")
         lines += [f"  What to do: {one_line(notice.advice)}"] if notice.advice else []

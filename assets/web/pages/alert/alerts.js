@@ -76,12 +76,14 @@ function activeLine(alert) {
   );
 }
 
+const lastedS = (alert) => (Date.parse(alert.cleared_at ?? alert.ended_at) - Date.parse(alert.since)) / 1000;
+
 const endedLine = (alert) =>
   line(objectLink(alert), tag(alert.rule), [
     serverText(alert.said, alert.text, "secondary"),
     detail(
       [t("alert.ended"), " ", time(alert.ended_at)],
-      t("alert.lasted", { time: duration((Date.parse(alert.ended_at) - Date.parse(alert.since)) / 1000) }),
+      t("alert.lasted", { time: duration(lastedS(alert)) }),
       severityText(alert.severity),
       onNode(alert),
     ),

@@ -133,3 +133,11 @@ async def test_settings_of_a_rule_apply_add_up_and_can_be_reset(engine, watch):
 
 def test_name_of_a_rule_may_have_capitals_and_underscores(engine):
     assert [rules.find_name(engine.reader, text) for text in (" Pool_Low", "pool")] == ["pool-low", None]
+
+
+@pytest.mark.parametrize(
+    ("text", "delay"), [("2 hours", "2h"), ("1 Day", "1d"), ("1hr 30 mins", "1h30m"), ("5 min 10 seconds", "5m10s")]
+)
+def test_unit_of_a_duration_may_be_a_word(engine, text, delay):
+    engine.run(ChangeAlertRule(rule="node-unreachable", delay=text))
+    assert ListAlertRules().fetch(engine.reader).items[0].delay == delay

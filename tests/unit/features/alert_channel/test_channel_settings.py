@@ -27,6 +27,7 @@ SIGN_IN = EMAIL | {"user": "cluster", "password": "planted"}
             EMAIL | {"to": ("Ops@Example.ORG; Ada <ada+vm@b.org>", "Ops@example.org")},
             {"to": ("Ops@example.org", "ada+vm@b.org")},
         ),
+        (EMAIL | {"to": ('Gül Şen <gul@b.org>, "Şen, Can" <can@b.org>',)}, {"to": ("gul@b.org", "can@b.org")}),
         (
             WEBHOOK | {"url": "\ufeffHooks.Slack.com/services/planted\r\n"},
             {"origin": "https://hooks.slack.com", "format": "slack"},

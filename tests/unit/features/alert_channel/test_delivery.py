@@ -12,11 +12,14 @@ import pytest
 from girginosvm.core import codec
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.alert.lifecycle import RuleSettings
+from girginosvm.features.alert.reports import ReportCauses
 from girginosvm.features.alert_channel import plan
 from girginosvm.features.alert_channel.commands import MAX_CHANNELS, RemoveAlertChannel, StoreAlertChannel
 from girginosvm.features.alert_channel.deliveries import MAX_ENDED, MAX_PENDING, Attempt, ReportAlertChannel
-from girginosvm.features.alert_channel.queries import ListAlertDeliveries, ShowAlertChannel
+from girginosvm.features.alert_channel.queries import ListAlertDeliveries, ShowAlertChannel, find_id
 from girginosvm.features.alert_channel.records import channel_health, get_channel
+from girginosvm.features.alert_channel.wording import text_of
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.confirmation import ConfirmRestore
 from girginosvm.features.diagnostics.alert_channel_checks import check_alert_channels
@@ -198,7 +201,7 @@ def test_thousand_alerts_are_one_message_for_people_and_five_for_programs(node) 
     start_alerts(node.engine, ["last"], rule="split-brain")
     node.pass_time(600)
     (mail,) = node.sent_to("mail")
-    assert mail.message.title == "[CRITICAL] h1: VM vm0 is down (and 999 more)"
+    assert mail.message.title == "[CRITICAL] cluster of h1: VM vm0 is down (and 999 more)"
     assert (len(mail.notices), mail.notices[1], mail.message.omitted[0].count) == (30, "last start", 970)
     assert [len(sent.notices) for sent in node.sent_to("hook")] == [200] * 5
     assert [notice for sent in node.sent_to("hook") for notice in sent.notices] == [
@@ -298,3 +301,20 @@ def test_cluster_without_channels_sends_and_writes_nothing(start_timed_node, lev
         node, entries = start_timed_node(engine), len(engine.log)
         node.pass_time(HOUR_S)
         assert (node.attempts, len(engine.log)) == ([], entries)
+
+
+def test_end_names_when_the_cause_was_gone_and_not_when_the_alert_ended(node) -> None:
+    add_channel(node.engine, "hook", **WEBHOOK)
+    start_alerts(node.engine, ["a"])
+    settings = RuleSettings(enabled=True, delay_ms=0, severity="critical")
+    for _ in ("recovering", "ended"):
+        node.pass_time(60)
+        index = node.engine.reader.applied_index
+        node.engine.run(ReportCauses(rule="vm-down", settings=settings, read_index=index, gone=("a",)))
+    node.pass_time(60)
+    assert "from 2027-01-15 08:00:00 UTC to 2027-01-15 08:01:00 UTC" in text_of(node.attempts[-1].message, 1000)
+
+
+def test_name_of_a_channel_may_have_capitals(engine) -> None:
+    channel = add_channel(engine, "pager-in", **WEBHOOK)
+    assert find_id(engine.reader, "PAGER-IN") == channel.id

@@ -34,10 +34,10 @@ def test_lost_quorum_is_sent_after_a_minute_then_hourly_and_its_return_once(vote
     voter.pass_time(2 * HOUR_S)
     assert [(sent.at_s, sent.message.title) for sent in voter.attempts] == [
         *(
-            (60 + hour * HOUR_S, "[CRITICAL] h1: no quorum: node h1 has no leader, and cannot reach h2, h3")
+            (60 + hour * HOUR_S, "[CRITICAL] cluster of h1: no quorum: node h1 has no leader, and cannot reach h2, h3")
             for hour in range(3)
         ),
-        (9000, "[RESOLVED] h1: the quorum is back: node h1 has a leader again"),
+        (9000, "[RESOLVED] cluster of h1: the quorum is back: node h1 has a leader again"),
     ]
     notices = [sent.message.notices[0] for sent in voter.attempts]
     assert [notice.id for notice in notices] == [f"{notices[0].alert}-{kind}" for kind in (*["start"] * 3, "end")]

@@ -177,7 +177,10 @@ async def test_teams_gets_an_adaptive_card_and_others_plain_text(send, receiver:
     (attachment,) = teams.json["attachments"]
     lines = [block["inlines"][0]["text"] for block in attachment["content"]["body"]]
     assert lines == [line.strip() for line in text.body.decode().splitlines() if line]
-    assert (lines[0], text.headers["content-type"]) == ("[CRITICAL] h1: VM web is down", "text/plain; charset=utf-8")
+    assert (lines[0], text.headers["content-type"]) == (
+        "[CRITICAL] cluster of h1: VM web is down",
+        "text/plain; charset=utf-8",
+    )
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,8 @@ from girginosvm.state.records import Database
 
 def holds_level(db: Database) -> bool:
     """Return whether the feature level has to stay, because a node may still return to its old release."""
-    return bool(
+    # Each new node asks at level 1. Reading a table that it lacks would build those of all later levels.
+    return db.has_table("update_run") and bool(
         db.value(
             "SELECT EXISTS (SELECT 1 FROM update_run "
             "WHERE state IN ('checking', 'installing', 'stopped', 'installed')) "

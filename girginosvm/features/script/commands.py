@@ -20,6 +20,8 @@ ExitCode = Annotated[int, field("How it has ended; left out at its start.", ge=0
 class AnnounceScriptRun(AgentRequest, frozen=True, kw_only=True):
     """Sent by `run-script`, before and after the script. It only writes an event: the API runs no scripts."""
 
+    idempotent = True
+
     name: Name
     exit_code: ExitCode | None = None
 

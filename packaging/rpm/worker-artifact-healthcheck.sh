@@ -17,8 +17,6 @@ Exit code: 0 equal or repaired, 1 differs, 2 not checked or not repaired."
 readonly KEPT=/var/lib/girginosvm/installer
 readonly UPDATE=/var/lib/girginosvm/update/request # exists while this host is being updated
 readonly RESULT=/run/girginosvm/file-check.json    # for girginosvm doctor
-# Not girginosvm-guests: stopping that shuts the VMs down.
-readonly SERVICES=(girginosvm-guard girginosvm-raft girginosvm)
 # The content, type, owner and mode of files count. Times do not.
 readonly VERIFY=(--verify --nodeps --noscripts --nomtime --nosignature)
 
@@ -165,6 +163,15 @@ find_cluster_release() {
 
 # --- the repair ------------------------------------------------------------------------------------------------------
 
+# The guard comes first and alone: protected VMs keep their network as long as it or the agent runs.
+# Not girginosvm-guests: stopping that shuts the VMs down.
+restart_services() {
+    local status=0
+    timeout 30 systemctl try-restart girginosvm-guard || status=$?
+    sleep 2 # for its first renewal of the leases
+    timeout 300 systemctl try-restart girginosvm-raft girginosvm && return $status
+}
+
 repair() {
     local output before_changed=("${changed[@]}") before_missing=("${missing[@]}")
     # rpm replaces each file at once, and keeps changed settings. It refuses if a newer release was installed meanwhile.
@@ -176,7 +183,7 @@ repair() {
     systemctl daemon-reload
     # A process may have loaded a damaged file. Services that were stopped stay so.
     if [[ " ${changed[*]} ${missing[*]}" =~ \ /usr/(libexec|lib/systemd)/ ]]; then
-        output=$(timeout 300 systemctl try-restart "${SERVICES[@]}" 2>&1) ||
+        output=$(restart_services 2>&1) ||
             finish unrepaired "the files were repaired, but the services do not start: ${output:-see girginosvm doctor}"
     fi
 }

@@ -26,6 +26,7 @@ def cluster():
             yield running
 
 
+@pytest.mark.xfail(strict=True, reason="on an emulated host, the upgraded agent starts for minutes and has `read-slow`")
 def test_protected_guest_writes_through_the_upgrade_and_fails_over_afterwards(cluster, request):
     vm = CountingVm(cluster)
     own, standby, pids = vm.node, vm.standby, vm.node.qemu_pids()

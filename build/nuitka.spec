@@ -75,6 +75,7 @@
 --noinclude-custom-mode=frozenlist:bytecode
 --noinclude-custom-mode=idna:bytecode
 --noinclude-custom-mode=josepy:bytecode
+--noinclude-custom-mode=joserfc:bytecode
 --noinclude-custom-mode=libvirt:bytecode
 --noinclude-custom-mode=libvirt_lxc:bytecode
 --noinclude-custom-mode=libvirt_qemu:bytecode
@@ -94,6 +95,7 @@
 --noinclude-custom-mode=requests:bytecode
 --noinclude-custom-mode=rich:bytecode
 --noinclude-custom-mode=rich_argparse:bytecode
+--noinclude-custom-mode=segno:bytecode
 --noinclude-custom-mode=typing_extensions:bytecode
 --noinclude-custom-mode=urllib3:bytecode
 --noinclude-custom-mode=yaml:bytecode

@@ -1,7 +1,7 @@
 // A dialog that shows a secret, with a button that copies it.
 import { t } from "../i18n.js";
 import { h, icon } from "./dom.js";
-import { dialog } from "./forms/dialog.js";
+import { dialog } from "./forms/modal.js";
 import { toast } from "./toast.js";
 
 const copy = (text) =>

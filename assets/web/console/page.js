@@ -1,5 +1,5 @@
-// console.html?vm=ID&name=NAME: the console of a VM, in a frame of the panel or in its own window. It is a page of its
-// own because xterm.js needs inline styles, which the panel's content security policy forbids.
+// console.html?vm=ID&name=NAME: the console of a VM, in a frame of the panel or the portal, or in its own window. It
+// is a page of its own because xterm.js needs inline styles, which their content security policy forbids.
 import { h, loadIcons, shape } from "../components/dom.js";
 import { smallButton } from "../components/forms/fields.js";
 import { applyStoredTheme } from "../components/frame/appearance.js";
@@ -11,6 +11,7 @@ import { openSocket } from "./connection.js";
 import { pasteDialog } from "./paste_dialog.js";
 import { loadScreen } from "./screen.js";
 import { loadTerminal } from "./terminal.js";
+import { touchKeys } from "./touch_keys.js";
 
 const LOADERS = { vnc: loadScreen, serial: loadTerminal };
 const query = new URLSearchParams(location.search);
@@ -31,6 +32,10 @@ const keysButton = smallButton("Ctrl-Alt-Del", () => {
 });
 const pasteButton = smallButton(t("console.paste"), () => pasteDialog(current.view, t(`console.paste.${kind}`)));
 const fullScreenButton = smallButton(t("console.full"), toggleFullScreen, { hidden: !document.fullscreenEnabled });
+const phoneKeys = touchKeys(
+  () => current.view,
+  () => kind === "vnc",
+);
 
 function showState(state, ...noteContent) {
   status.replaceChildren(shape({ connecting: "work", open: "ok", closed: "stop" }[state]), t(`console.${state}`));
@@ -39,6 +44,7 @@ function showState(state, ...noteContent) {
   viewBox.classList.toggle("ended", state === "closed");
   keysButton.hidden = kind !== "vnc";
   keysButton.disabled = pasteButton.disabled = state !== "open";
+  phoneKeys.enable(state === "open");
   for (const button of kindButtons) button.setAttribute("aria-pressed", String(button.dataset.kind === kind));
 }
 
@@ -110,7 +116,7 @@ function leaveOnKey(event) {
 }
 
 applyStoredTheme();
-document.title = [query.get("name"), t("tab.console"), "girginosvm"].filter(Boolean).join(" · ");
+document.title = [query.get("name"), t("tab.console"), document.title].filter(Boolean).join(" · ");
 document.body.append(
   h(
     "main",
@@ -131,6 +137,7 @@ document.body.append(
     ),
     note,
     viewBox,
+    phoneKeys.element,
     h("p", { class: "muted small hide-narrow" }, t("console.leave")),
   ),
 );

@@ -1,7 +1,7 @@
 // Asks for a text to type into a console. It needs no permission to read the clipboard.
 import { h } from "../components/dom.js";
-import { dialog, errorBox } from "../components/forms/dialog.js";
 import { labelled } from "../components/forms/fields.js";
+import { dialog, errorBox } from "../components/forms/modal.js";
 import { t } from "../i18n.js";
 
 /** `view`: the open console; `note`: what to know about it. */

@@ -5,12 +5,14 @@ import { loadLibrary } from "../libraries.js";
 // X11 keysyms. That of a printable ASCII character is its code.
 const SHIFT = 0xffe1;
 const CONTROL_KEYS = { "\n": 0xff0d, "\t": 0xff09 };
+const CONTROL = 0xffe3;
+const NAMED_KEYS = { backspace: 0xff08, tab: 0xff09, esc: 0xff1b, left: 0xff51, up: 0xff52, right: 0xff53, down: 0xff54 };
 // QEMU presses the key that has the character in the US layout, but not Shift.
 const NEEDS_SHIFT = /[A-Z~!@#$%^&*()_+{}|:"<>?]/;
 // A guest loses keys that come faster than its keyboard's buffer is read.
 const KEY_MS = 40;
 
-/** Returns `attach(element, socket)`, which returns {focus(), type(text), ctrlAltDel(), end()}. */
+/** Returns `attach(element, socket)`, which returns {focus(), type(text), pressKey(name), ctrlAltDel(), end()}. */
 export async function loadScreen() {
   const { default: RFB } = await loadLibrary("noVNC", "novnc/core/rfb.js");
   return (element, socket) => {
@@ -30,12 +32,22 @@ export async function loadScreen() {
       }
     }
 
+    function pressKey(name) {
+      if (name !== "ctrl-c") return screen.sendKey(NAMED_KEYS[name], null);
+      screen.sendKey(CONTROL, "ControlLeft", true);
+      screen.sendKey("c".charCodeAt(0), null);
+      screen.sendKey(CONTROL, "ControlLeft", false);
+    }
+
     return {
       focus: () => screen.focus({ preventScroll: true }),
       type(text) {
         const [character] = /[^\t\n -~]/u.exec(text) ?? [];
         if (character) throw new Error(t("console.no-key", { character }));
         typing = typing.then(() => press(text));
+      },
+      pressKey(name) {
+        typing = typing.then(() => pressKey(name));
       },
       ctrlAltDel: () => screen.sendCtrlAltDel(),
       end() {}, // noVNC cleans up when its socket closes

@@ -1,7 +1,10 @@
 // The serial port of a VM in a terminal (xterm.js).
 import { loadLibrary } from "../libraries.js";
 
-/** Returns `attach(element, socket)`, which returns {focus(), type(text), end()}. */
+const NAMED_KEYS = { esc: "\x1b", tab: "\t", "ctrl-c": "\x03" };
+const ARROWS = { up: "A", down: "B", right: "C", left: "D" };
+
+/** Returns `attach(element, socket)`, which returns {focus(), type(text), pressKey(name), end()}. */
 export async function loadTerminal() {
   const files = ["xterm/xterm.mjs", "xterm/addon-fit.mjs", "xterm/xterm.css"];
   const { Terminal, FitAddon } = await loadLibrary("xterm.js", ...files);
@@ -26,6 +29,10 @@ export async function loadTerminal() {
     return {
       focus: () => terminal.focus(),
       type: (text) => terminal.paste(text),
+      pressKey(name) {
+        const arrow = terminal.modes.applicationCursorKeysMode ? "\x1bO" : "\x1b[";
+        terminal.input(NAMED_KEYS[name] ?? arrow + ARROWS[name]);
+      },
       end() {
         resizes.disconnect();
         terminal.dispose();

@@ -1,47 +1,11 @@
 // Dialogs. Only an action that destroys something requires typing its name; nothing is confirmed twice.
 import { t } from "../../i18n.js";
-import { h, icon, shape } from "../dom.js";
-import { hintContent } from "../error_hint.js";
+import { h } from "../dom.js";
 import { writeButton } from "../write_buttons.js";
 import { equivalentsOf } from "./cli_and_rest.js";
+import { dialog, errorBox } from "./modal.js";
 
-/** Open a modal dialog that is removed when it closes. Returns the element. */
-export function dialog(title, body, buttons, { alert = false, wide = "" } = {}) {
-  const box = h(
-    "dialog",
-    { class: `float dialog ${wide}`, role: alert ? "alertdialog" : null, "aria-labelledby": "dialog-title" },
-    h("div", { class: "dialog-head" }, h("h2", { id: "dialog-title" }, title)),
-    h("div", { class: "dialog-body" }, body),
-    buttons.length > 0 && h("div", { class: "dialog-foot" }, buttons),
-  );
-  const focused = document.activeElement;
-  box.addEventListener("close", () => {
-    box.remove();
-    focused?.focus?.();
-  });
-  box.addEventListener("click", (event) => event.target === box && box.close());
-  document.body.append(box);
-  box.showModal();
-  return box;
-}
-
-/** A box for the error of an action. */
-export function errorBox() {
-  const text = h("p");
-  const hint = h("p", { class: "hint" });
-  const box = h("div", { class: "form-error", role: "alert", hidden: true }, shape("fault"), h("div", {}, text, hint));
-  return {
-    box,
-    show(problem) {
-      text.textContent = problem.hint ? problem.message.replace(/[^.?]$/, "$&.") : problem.message;
-      hint.replaceChildren(...(problem.hint ? [" ", ...hintContent(problem.hint)] : []));
-      box.hidden = false;
-    },
-    clear() {
-      box.hidden = true;
-    },
-  };
-}
+export { dialog, errorBox, impactList } from "./modal.js";
 
 /**
  * Ask for confirmation, then run `action(form)`. If it throws a Problem, the dialog shows it and stays open. `name`:
@@ -129,21 +93,4 @@ export function confirm({
 function withBoldName(text, name) {
   const [before, after = ""] = text.split("\u0000");
   return [before, h("b", { class: "strong" }, name), after];
-}
-
-/** What an action affects: [icon, name, detail, effect, isHarmless] for each line. */
-export function impactList(lines) {
-  return h(
-    "ul",
-    { class: "impact" },
-    lines.map(([iconName, name, detail, effect, isHarmless]) =>
-      h(
-        "li",
-        {},
-        icon(iconName),
-        h("span", {}, h("b", {}, name), detail && ` ${detail}`),
-        h("span", { class: isHarmless ? "end harmless" : "end" }, effect),
-      ),
-    ),
-  );
 }

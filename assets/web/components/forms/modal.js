@@ -1,0 +1,58 @@
+// The parts of a dialog that the panel and the tenant portal share.
+import { h, icon, shape } from "../dom.js";
+import { hintContent } from "../error_hint.js";
+
+/** Open a modal dialog that is removed when it closes. Returns the element. */
+export function dialog(title, body, buttons, { alert = false, wide = "" } = {}) {
+  const box = h(
+    "dialog",
+    { class: `float dialog ${wide}`, role: alert ? "alertdialog" : null, "aria-labelledby": "dialog-title" },
+    h("div", { class: "dialog-head" }, h("h2", { id: "dialog-title" }, title)),
+    h("div", { class: "dialog-body" }, body),
+    buttons.length > 0 && h("div", { class: "dialog-foot" }, buttons),
+  );
+  const focused = document.activeElement;
+  box.addEventListener("close", () => {
+    box.remove();
+    focused?.focus?.();
+  });
+  box.addEventListener("click", (event) => event.target === box && box.close());
+  document.body.append(box);
+  box.showModal();
+  return box;
+}
+
+/** A box for the error of an action. */
+export function errorBox() {
+  const text = h("p");
+  const hint = h("p", { class: "hint" });
+  const box = h("div", { class: "form-error", role: "alert", hidden: true }, shape("fault"), h("div", {}, text, hint));
+  return {
+    box,
+    show(problem) {
+      text.textContent = problem.hint ? problem.message.replace(/[^.?]$/, "$&.") : problem.message;
+      hint.replaceChildren(...(problem.hint ? [" ", ...hintContent(problem.hint)] : []));
+      box.hidden = false;
+    },
+    clear() {
+      box.hidden = true;
+    },
+  };
+}
+
+/** What an action affects: [icon, name, detail, effect, isHarmless] for each line. */
+export function impactList(lines) {
+  return h(
+    "ul",
+    { class: "impact" },
+    lines.map(([iconName, name, detail, effect, isHarmless]) =>
+      h(
+        "li",
+        {},
+        icon(iconName),
+        h("span", {}, h("b", {}, name), detail && ` ${detail}`),
+        h("span", { class: isHarmless ? "end harmless" : "end" }, effect),
+      ),
+    ),
+  );
+}

@@ -34,6 +34,17 @@ class SchemaChange(msgspec.Struct, frozen=True):
     level: int = 1
 
 
+class AfterCommand(msgspec.Struct, frozen=True):
+    """``function(tx, command)`` runs after each command that has changed ``table``, and may still refuse it.
+
+    The table is a queue of the feature: its triggers add what has changed, and the function empties it. So the function
+    never runs below the feature level of the table, and costs other commands nothing.
+    """
+
+    table: str
+    function: Callable[[Any, Command], None]
+
+
 class Feature(msgspec.Struct, frozen=True):
     """Everything that the other packages need to know about a feature."""
 
@@ -53,6 +64,9 @@ class Feature(msgspec.Struct, frozen=True):
     # For each table that refers to a VM, node, pool, image or network: what becomes of its rows. A table comes after
     # those whose rows it needs.
     holdings: tuple[Holding, ...] = ()
+    # ``(tx, command)`` runs before every command, from feature level 3 on, and may refuse it.
+    before_command: Callable[[Any, Command], None] | None = None
+    after_command: AfterCommand | None = None
     # ``(state, snapshot, node)``: whether the node was removed and has data that is missing in the snapshot.
     deletes_node: Callable[[Any, Any, str], bool] = lambda *_: False
     # Creates the reconcilers from the agent's ``NodeContext``. It imports them itself, so that other processes do not

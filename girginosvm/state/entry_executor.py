@@ -31,6 +31,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state import feature_level, idempotency
+from girginosvm.state.command_hooks import CommandHooks
 from girginosvm.state.event_chain import ChainHead, append_events
 from girginosvm.state.fingerprint import rows_digest
 from girginosvm.state.later_tables import LaterTables
@@ -70,12 +71,13 @@ class EntryExecutor:
         supported_level: int,
         later_tables: LaterTables,
         holdings: tuple[Holding, ...],
+        hooks: CommandHooks,
         node: str,
     ) -> None:
         self._db, self._authorizer, self._log = db, authorizer, log
         self._decoder, self._schema = CommandDecoder(commands), schema
         self._supported_level, self._holdings, self._node = supported_level, holdings, node
-        self._later_tables = later_tables
+        self._later_tables, self._hooks = later_tables, hooks
         self._level = 0  # the active one after the last executed command
         self._changed_tables: set[str] = set()
         self._has_feature_tables = False
@@ -197,7 +199,9 @@ class EntryExecutor:
                 )
         self._authorizer.in_command = True
         try:
+            self._hooks.run_before(tx, command)
             value = self._run_command(command, tx)
+            self._hooks.run_after(tx, command)
         finally:
             self._authorizer.in_command = False
         if tx.halted_node and tx.halted_node == self._node:
@@ -216,6 +220,7 @@ class EntryExecutor:
             holdings=self._holdings,
             raise_level=self._raise_level,
             control=self._control_in_command,
+            run_hooks=self._hooks.run_after,
         )
 
     def _control_in_command(self, sql: str) -> None:
@@ -268,4 +273,6 @@ class EntryExecutor:
         return append_events(self._db, tx, head)
 
     def _on_row_change(self, update: apsw.PreUpdate) -> None:
-        self._changed_tables.add(update.table_name)
+        table = update.table_name
+        self._changed_tables.add(table)
+        self._hooks.changed_tables.add(table)

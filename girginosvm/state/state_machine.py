@@ -32,6 +32,7 @@ from girginosvm.core.system.disk_space import require_space
 from girginosvm.state import feature_level
 from girginosvm.state.checkpoints import Checkpoints
 from girginosvm.state.command_check import CommandChecker
+from girginosvm.state.command_hooks import CommandHooks
 from girginosvm.state.entry_executor import EntryExecutor
 from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.reader import Reader
@@ -93,6 +94,7 @@ class SqliteStateMachine:
                 supported_level=self.supported_level,
                 later_tables=self.later_tables,
                 holdings=registry.holdings,
+                hooks=CommandHooks(registry.features),
                 node=node,
             )
         except BaseException:

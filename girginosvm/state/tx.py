@@ -12,6 +12,7 @@ import msgspec
 
 from girginosvm.core import ids
 from girginosvm.core.access import Actor
+from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Problem
 from girginosvm.core.holdings import Holding
@@ -51,6 +52,7 @@ class Tx(Database):
         holdings: tuple[Holding, ...] = (),
         raise_level: Callable[[int, Iterable[Any]], tuple[str, ...]],
         control: Callable[[str], None],
+        run_hooks: Callable[[Tx, Command], None],
     ) -> None:
         self._db = db
         self._later_tables = later_tables
@@ -58,6 +60,7 @@ class Tx(Database):
         self._id_count = 0
         self._raise_level = raise_level
         self._control = control
+        self._run_hooks = run_hooks
         self.level = level  # the active feature level
         self.index = index
         self.log_time_ms = at_ms
@@ -102,6 +105,13 @@ class Tx(Database):
             self.events.roll_back(mark)
             raise
         self._control("RELEASE part")
+
+    def check_changes(self, command: Command) -> None:
+        """Run the hooks that follow a command now, as if ``command`` had made the changes so far.
+
+        A command calls this in a savepoint, so that a hook refuses only that part of it, such as one VM of a batch.
+        """
+        self._run_hooks(self, command)
 
     @property
     def reason(self) -> str:

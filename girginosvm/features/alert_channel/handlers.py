@@ -13,6 +13,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
+from girginosvm.core.system.server_connection import TIMEOUT_S
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.alert_channel import records, requests
 from girginosvm.features.alert_channel.commands import StoreAlertChannel
@@ -20,7 +21,6 @@ from girginosvm.features.alert_channel.deliveries import ReportAlertChannel
 from girginosvm.features.alert_channel.notification import Notification, describe_cluster
 from girginosvm.features.alert_channel.records import ChannelSettings, OpenChannel, StoredChannel
 from girginosvm.features.alert_channel.responses import ChannelAccess, CheckedAlertChannel, SavedAlertChannel
-from girginosvm.features.alert_channel.sending.connection import TIMEOUT_S
 from girginosvm.features.alert_channel.sending.sender import Sender
 from girginosvm.features.alert_channel.validation import SIGNING_PREFIX, with_changes
 from girginosvm.features.context import NodeContext

@@ -14,12 +14,12 @@ from email.headerregistry import Address
 from email.message import EmailMessage
 from typing import Final
 
+from girginosvm.core.system.server_connection import Connection, SendError, tls_context
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.alert_channel.deliveries import Attempt
 from girginosvm.features.alert_channel.notification import Notification
 from girginosvm.features.alert_channel.records import ChannelSettings, OpenChannel
-from girginosvm.features.alert_channel.sending.connection import Connection, SendError, tls_context
 from girginosvm.features.alert_channel.wording import one_line, text_of
 
 _MAX_TEXT_BYTES: Final = 32 * 1024

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
-import threading
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.system.server_connection import TIMEOUT_S, Connection, SendError, in_own_thread
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.alert_channel.deliveries import Attempt
 from girginosvm.features.alert_channel.notification import Notification
 from girginosvm.features.alert_channel.records import OpenChannel, StoredChannel
-from girginosvm.features.alert_channel.sending.connection import TIMEOUT_S, Connection, SendError
 from girginosvm.features.context import NodeContext
 
 
@@ -35,11 +33,15 @@ class Sender:
         connection, now_s = Connection(), self._context.clock.wall_ms() // 1000
         try:
             async with asyncio.timeout(self._timeout_s):
-                attempt = await _in_thread(lambda: _send(connection, opened, message_id, message, settled, now_s))
+                attempt = await in_own_thread(
+                    lambda: _send(connection, opened, message_id, message, settled, now_s), "alert-channel"
+                )
         except SendError as error:
             attempt = Attempt(error.reason, is_refused=error.is_refused)
         except OSError as error:
             attempt = Attempt(connection.describe(error))
+        except Exception as error:  # only its type is shown: its text may have a URL or a password
+            attempt = Attempt(phrase("sending has failed with {error}", error=type(error).__name__))
         finally:
             connection.close()
         failpoint("alert-channel.send:after")
@@ -63,20 +65,3 @@ def _send(
     else:
         return mail.send_mail(connection, channel, message_id, message, settled)
     return Attempt()
-
-
-def _in_thread(work: Callable[[], Attempt]) -> asyncio.Future[Attempt]:
-    """The threads of ``asyncio.to_thread`` are few and shared, and one that waits for DNS would delay the exit."""
-    result: concurrent.futures.Future[Attempt] = concurrent.futures.Future()
-
-    def run() -> None:
-        if result.set_running_or_notify_cancel():
-            try:
-                result.set_result(work())
-            except (SendError, OSError) as error:
-                result.set_exception(error)
-            except Exception as error:  # only its type is shown: its text may have a URL or a password
-                result.set_result(Attempt(phrase("sending has failed with {error}", error=type(error).__name__)))
-
-    threading.Thread(target=run, name="alert-channel", daemon=True).start()
-    return asyncio.wrap_future(result)

@@ -15,11 +15,11 @@ from typing import Final
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
 from girginosvm import __version__
+from girginosvm.core.system.server_connection import Connection, SendError, tls_context
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.alert_channel.formats import webhook_body
 from girginosvm.features.alert_channel.notification import Notification
 from girginosvm.features.alert_channel.records import OpenChannel
-from girginosvm.features.alert_channel.sending.connection import Connection, SendError, tls_context
 from girginosvm.features.alert_channel.validation import SIGNING_PREFIX
 
 _PORTS: Final = {"http": 80, "https": 443}

@@ -13,10 +13,10 @@ import msgspec
 import pytest
 
 from girginosvm.core.clock import SystemClock
+from girginosvm.core.system import server_connection as connection
 from girginosvm.features.alert_channel import plan
 from girginosvm.features.alert_channel.deliveries import Attempt
 from girginosvm.features.alert_channel.notification import Cluster, Notification
-from girginosvm.features.alert_channel.sending import connection
 from girginosvm.features.alert_channel.sending.mail import compose
 from girginosvm.features.alert_channel.sending.sender import Sender
 from tests.support.alert_channels import EMAIL, WEBHOOK, add_channel, open_channel, start_alerts

@@ -1,4 +1,4 @@
-"""The connection to the server of a channel, and the words for its failures.
+"""A connection to a server that an administrator has named, such as a webhook, and the words for its failures.
 
 A name is resolved once, all its addresses are checked, and the connection goes to one of them. So a name that resolves
 differently the second time has no effect.
@@ -6,30 +6,60 @@ differently the second time has no effect.
 
 from __future__ import annotations
 
+import asyncio
+import concurrent.futures
 import contextlib
 import os
 import socket
 import ssl
 import threading
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeVar
 
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
+T = TypeVar("T")
 # The whole attempt may take this long. `alert channel test` waits for it.
 TIMEOUT_S: Final = 30
 _CONNECT_TIMEOUT_S: Final = 7
 
 
 class SendError(Exception):
-    """A message was not sent. ``is_refused``: the server works, and objects to this message."""
+    """A request has failed. ``is_refused``: the server works, and objects to this request."""
 
     def __init__(self, reason: Message, *, is_refused: bool = False) -> None:
         super().__init__(reason)
         self.reason = reason
         self.is_refused = is_refused
+
+
+def resolve(host: str, port: int) -> Sequence[tuple[Any, ...]]:
+    """Return the result of getaddrinfo(3). Raises SendError if one of the addresses is forbidden, or OSError."""
+    addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    if any(is_forbidden_host(str(address[4][0])) for address in addresses):
+        raise SendError(phrase("{host} is a link-local or metadata address, which nodes never connect to", host=host))
+    return addresses
+
+
+def in_own_thread(work: Callable[[], T], name: str) -> asyncio.Future[T]:
+    """Run ``work`` in a new thread.
+
+    The threads of ``asyncio.to_thread`` are few and shared, and one that waits for DNS would delay the exit.
+    """
+    result: concurrent.futures.Future[T] = concurrent.futures.Future()
+
+    def run() -> None:
+        if result.set_running_or_notify_cancel():
+            try:
+                result.set_result(work())
+            except Exception as error:
+                result.set_exception(error)
+
+    threading.Thread(target=run, name=name, daemon=True).start()
+    return asyncio.wrap_future(result)
 
 
 class Connection:
@@ -44,13 +74,8 @@ class Connection:
     def open(self, host: str, port: int) -> socket.socket:
         """Connect to the first address of a host that accepts. Raises SendError or OSError."""
         self.server = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-        if any(is_forbidden_host(str(address[4][0])) for address in addresses):
-            raise SendError(
-                phrase("{host} is a link-local or metadata address, which nodes never connect to", host=host)
-            )
         errors = []
-        for family, kind, protocol, _, address in addresses:
+        for family, kind, protocol, _, address in resolve(host, port):
             try:
                 with contextlib.ExitStack() as stack:
                     stream = stack.enter_context(socket.socket(family, kind, protocol))
@@ -106,7 +131,7 @@ class Connection:
 
 
 def tls_context(ca_cert: str) -> ssl.SSLContext:
-    """Return a context that verifies name and certificate, by the CA of the channel or else by those of the host."""
+    """Return a context that verifies name and certificate, by the given CA or else by those of the host."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     if ca_cert:

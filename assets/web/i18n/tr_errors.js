@@ -562,6 +562,7 @@ export default {
   "the backup was found damaged: {reason}": "yedeğin bozuk olduğu saptanmıştı: {reason}",
   "the VM is powered off, and continues without all that it has written since the backup": "sanal makinenin gücü kesilir; yedekten sonra yazdığı veriler yeni disklerde bulunmaz",
   "these VMs are being restored into it": "şu sanal makineler ona geri yükleniyor",
+  "--purge has no effect without --replace": "--purge, --replace olmadan etkisizdir",
   "--replace keeps the name, the node and the networks of the VM": "--replace, sanal makinenin adını, düğümünü ve ağlarını değiştirmez",
   "expected OLD=NEW, once for each network, and not {value}": "her ağ için bir kez ESKİ=YENİ biçimi bekleniyordu; verilen: {value}",
   "plan {plan} is missing or has another size; the VM keeps its size without a plan": "{plan} planı yok ya da boyutu farklı; sanal makine plansız olarak kendi boyutunu korur",

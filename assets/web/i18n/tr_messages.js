@@ -667,6 +667,7 @@ export default {
   "says.event.vm.rebuilt": "{name} sanal makinesi {image} imajından yeniden kuruldu",
   "says.event.vm.restore-asked": "{name} sanal makinesinin {backup} yedeğinden geri yüklenmesi istendi",
   "says.event.vm.restored": "{name} sanal makinesi {backup} yedeğinden oluşturuldu",
+  "says.event.vm.restored.purged": "{name} sanal makinesi {backup} yedeğinden geri yüklendi; eski diskleri siliniyor",
   "says.event.vm.restored.in-place": "{name} sanal makinesi {backup} yedeğinden geri yüklendi; eski diskleri saklanıyor",
   "says.event.vm.restore-unreplicated": "{name} sanal makinesinin geri yüklenen diskleri çoğaltılmıyor: {why}",
   "says.event.vm.network-reset": "{name} sanal makinesinin ağ ayarları sıfırlandı",

@@ -16,7 +16,7 @@ from girginosvm.features.guest import firmware
 from girginosvm.features.guest.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.guest.cloud_init import SetUserData, ShowUserData, UserData, find_draft
 from girginosvm.features.guest.network_reset import ResetNetworkTask
-from girginosvm.features.guest.rebuild import RebuildReplicatedTask, RebuildTask
+from girginosvm.features.guest.rebuild import RebuildReplicatedTask, RebuildTask, RebuildVm
 from girginosvm.features.guest.uefi_reset import ResetUefiTask
 from girginosvm.features.image.service import file_name
 from girginosvm.features.snapshot.handlers import create_snapshot, remove_new_snapshot
@@ -41,6 +41,10 @@ async def _check_user_data(context: NodeContext, command: SetUserData, actor: Ac
 
 async def _normalize_keys(context: NodeContext, command: AddSshKeys, actor: Actor) -> AddSshKeys:
     return replace(command, keys="\n".join(parse_authorized_keys((command.keys,))))
+
+
+async def _normalize_new_keys(context: NodeContext, command: RebuildVm, actor: Actor) -> RebuildVm:
+    return replace(command, ssh_keys=parse_authorized_keys(command.ssh_keys))
 
 
 async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
@@ -88,6 +92,7 @@ HANDLERS: Final[dict[type, object]] = {
     ShowUserData: _show_user_data,
     SetUserData: _check_user_data,
     AddSshKeys: _normalize_keys,
+    RebuildVm: _normalize_new_keys,
     RebuildTask: TaskHandler(_rebuild, undo=_remove_new_disk),
     RebuildReplicatedTask: TaskHandler(_rebuild_replicated, has_taken_effect=changes.is_committed),
     ResetNetworkTask: TaskHandler(_reset_network, undo=_remove_snapshot),

@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.parsing.ssh_keys import MAX_KEYS, parse_authorized_keys
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
@@ -22,6 +23,7 @@ from girginosvm.features.replica.disks import has_backing
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
+from girginosvm.features.vm.commands import SshKey
 from girginosvm.features.vm.options import get_options, store_options
 from girginosvm.features.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.requirements import require_uefi
@@ -43,6 +45,7 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
     image_format: str
     firmware: str
     purge: bool
+    ssh_keys: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # not stored unless the VM gets other keys
 
     def _new_disk(self, old: Disk) -> Disk:
         new = {"path": self.path, "size_bytes": self.size_bytes, "image": self.image, "image_format": self.image_format}
@@ -65,6 +68,8 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
         rows.update_vm(
             tx, vm.id, image=self.image, image_name=self.image_name, firmware=self.firmware, user_data=user_data
         )
+        if self.ssh_keys is not msgspec.UNSET:
+            rows.update_vm(tx, vm.id, ssh_keys=msgspec.json.encode(self.ssh_keys).decode())
         tx.execute("DELETE FROM user_data_draft WHERE vm = ?", (vm.id,))
         options = get_options(tx, vm.id)
         changes = {"instance": options.instance + 1, "is_clone": options.is_clone and draft is None}
@@ -99,7 +104,7 @@ class RebuildReplicatedTask(TwoNodeTask, RebuildTask, frozen=True, kw_only=True)
     audit="rebuild VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
     destructive=True,
     preview_path="/v1/vms/{vm}",
     examples=("girginosvm vm rebuild web01 --confirm",),
@@ -112,6 +117,13 @@ class RebuildVm(Command, frozen=True, kw_only=True):
     image: Annotated[str, field("Image; empty: that of the VM.", resource="image", max_length=63)] = ""
     purge: Annotated[bool, field("Also delete the old disk, with all data on it.")] = False
     confirm: Annotated[bool, field("Confirms that the system in the VM is replaced.")] = False
+    ssh_keys: Annotated[
+        tuple[SshKey, ...],
+        field("SSH public keys for the new system, instead of the VM's.", max_length=MAX_KEYS, flag="ssh-key", since=2),
+    ] = ()
+
+    def validate(self) -> None:
+        parse_authorized_keys(self.ssh_keys)
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_changeable_vm(tx, self.vm, phrase("be rebuilt"))
@@ -134,6 +146,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             image_format=image.format,
             firmware=firmware or row.firmware,
             purge=self.purge,
+            ssh_keys=self.ssh_keys or msgspec.UNSET,
         )
         if replicas.uses_replicas(tx, self.vm):
             require_firmware_on_standby(tx, row, task.firmware)

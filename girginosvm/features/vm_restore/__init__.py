@@ -49,6 +49,7 @@ MANIFEST: Final = Feature(
     event_messages={
         "vm.restore-asked": "a restore of VM {name} from backup {backup} was requested",
         "vm.restored": "VM {name} was created from backup {backup}",
+        "vm.restored.purged": "VM {name} was restored from backup {backup}; its old disks are deleted",
         "vm.restored.in-place": "VM {name} was restored from backup {backup}; its old disks are retained",
         "vm.restore-unreplicated": "the restored disks of VM {name} are not replicated: {why}",
     },

@@ -90,6 +90,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     backup: BackupRef
     name: NewName = ""
     replace: InPlace = False
+    purge: Annotated[bool, field("With --replace: delete the old disks, with all data on them.")] = False
     node: TargetNode = ""
     pool: TargetPool = ""
     networks: Annotated[
@@ -111,7 +112,10 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         return start_restore(tx, self._request())
 
     def _request(self) -> RestoreRequest:
-        return to_request(
+        if self.purge and not self.replace:
+            detail = phrase("--purge has no effect without --replace")
+            raise Invalid("body-invalid", detail, errors=(field_error("/purge", detail),))
+        request = to_request(
             self.backup,
             name=self.name,
             in_place=self.replace,
@@ -121,6 +125,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
+        return replace(request, purge=self.purge)
 
 
 @action(

@@ -38,7 +38,7 @@ from girginosvm.state.tx import Tx
 
 
 class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
-    """Writes new disks and powers the VM off. They then replace the old ones, which are retained.
+    """Writes new disks and powers the VM off. They then replace the old ones, which are retained without ``purge``.
 
     The other fields are the settings that belong to the data on the disks, as the backup has them.
     """
@@ -50,6 +50,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
     image_name: str
     options: VmOptions
     nics: tuple[SavedNic, ...]
+    purge: bool = False
 
     def new_disks(self, db: Database, vm: str) -> list[Disk]:
         sql = "SELECT *, '' AS image, '' AS image_format, 1 AS full_copy FROM restore_disk WHERE vm = ? ORDER BY n"
@@ -61,14 +62,15 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         disks = self._take_new_disks(tx, vm)
-        _retain_old_disks(tx, vm)
+        _release_old_disks(tx, vm, purge=self.purge)
         for disk in disks:
             rows.insert_disk(tx, disk)
         image = vm.image if vm.image_name == self.image_name else ""
         rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
         store_options(tx, vm.id, self._new_options(tx, vm))
         forget_variables(tx, vm.id)
-        tx.event("vm.restored", "vm", vm.id, event_text("vm.restored.in-place", name=vm.name, backup=self.backup))
+        code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
+        tx.event("vm.restored", "vm", vm.id, event_text(code, name=vm.name, backup=self.backup))
         return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
@@ -98,19 +100,20 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         )
 
 
-def _retain_old_disks(tx: Tx, vm: Vm) -> None:
-    """Replicated disks are retained when their nodes have taken them out of DRBD."""
+def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
+    """Replicated disks are retained or deleted when their nodes have taken them out of DRBD."""
     snapshots.leave_in_disks(tx, vm)
     is_replicated = replicas.uses_replicas(tx, vm.id)
     if is_replicated:
         standby = replicas.other_node(tx, vm.id, vm.node)
         tx.execute("INSERT OR REPLACE INTO restore_replication VALUES (?, ?)", (vm.id, standby))
         replicas.end_protection(tx, vm.id)
-        replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=True)
+        replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=not purge)
     for disk in disks_of(tx, vm.id):
-        rows.delete_disk(tx, vm.id, disk.n)
-        if not is_replicated:
-            rows.retain_disk(tx, vm, disk)
+        if is_replicated:
+            rows.delete_disk(tx, vm.id, disk.n)
+        else:
+            rows.release_disk(tx, vm, disk, purge=purge)
 
 
 class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -159,9 +162,9 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
     remarks = [
         phrase("the backup has no disk {number}, so the VM loses it; it is retained", number=number)
         for number in present
-        if number not in chosen
+        if number not in chosen and not request.purge
     ]
-    if snapshots.snapshots_of(db, vm.id):
+    if snapshots.snapshots_of(db, vm.id) and not request.purge:
         remarks.append(phrase("the VM loses its snapshots; they stay in the retained disks"))
     if replicas.uses_replicas(db, vm.id):
         remarks.append(phrase("the new disks are replicated after the restore; until then the VM is not protected"))
@@ -184,5 +187,6 @@ def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tup
         image_name=spec.image_name,
         options=spec.options,
         nics=spec.nics,
+        purge=request.purge,
     )
     return plan.vm, task, list(plan.remarks)

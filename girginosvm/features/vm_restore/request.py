@@ -29,6 +29,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     backup: str
     name: str = ""
     replace: bool = False
+    purge: bool = False
     node: str = ""
     pool: str = ""
     networks: dict[str, str] = {}

@@ -54,7 +54,7 @@ function restoreAsNew(backup) {
   dialogFor(backup, "RestoreBackup", "backup-restore", {
     text: [text, remarks.element],
     formOptions: {
-      without: ["replace"],
+      without: ["replace", "purge"],
       preset: { name: backup.vm_exists ? `${backup.vm_name.slice(0, 54)}-restored` : backup.vm_name },
       onChange: remarks.load,
       overrides: {
@@ -73,7 +73,7 @@ const restoreInPlace = (backup) =>
     danger: true,
     name: backup.vm_name,
     formOptions: {
-      without: ["name", "node", "networks", "live"],
+      without: ["name", "node", "networks", "live", "purge"],
       overrides: {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-replace.same-pool" } },
         start: { "x-form": { label: "restore-start", hint: "replace-start" } },

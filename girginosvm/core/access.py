@@ -23,11 +23,15 @@ class Role(StrEnum):
     VIEWER = "viewer"
 
 
+# The kind of actor of a customer's user (``core.tenants``).
+TENANT_KIND: Final = "tenant"
+
+
 class Actor(msgspec.Struct, frozen=True):
     """The sender of a request. Idempotency keys are separate for each ``id``; the event log shows ``name``.
 
-    ``kind`` is ``local`` (root over the Unix socket), ``session``, ``token``, ``node`` (a reconciler's report) or
-    ``system`` (the creation of the cluster, schedules).
+    ``kind`` is ``local`` (root over the Unix socket), ``session``, ``token``, ``node`` (a reconciler's report),
+    ``system`` (the creation of the cluster, schedules) or ``tenant``.
     """
 
     kind: str
@@ -74,8 +78,10 @@ def authorize(actor: Actor, permission: str) -> None:
     """Raise Forbidden, which names the permission, unless ``actor`` has it.
 
     Reports are accepted only from nodes and from the system itself. For everything else the role of the actor counts: a
-    node that forwards a user's request, such as an upload, can do no more than the user.
+    node that forwards a user's request, such as an upload, can do no more than the user. A tenant has no permission.
     """
+    if actor.kind == TENANT_KIND:
+        raise Forbidden("permission-missing", phrase("the users of customers can use only the tenant portal"))
     is_report = actor.kind in ("node", "system") and permission.rpartition(".")[2] == _REPORT_VERB
     if is_report or is_allowed(actor.role, permission):
         return

@@ -174,7 +174,7 @@ class StreamingRequest(AgentRequest, frozen=True, kw_only=True):
     media_type: ClassVar[str] = "text/plain"  # of the streamed response
 
 
-class ListQuery(Query, frozen=True, kw_only=True):
+class ListParameters(Request, frozen=True, kw_only=True):
     """Parameters that every list accepts."""
 
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=1000)] = 50
@@ -184,6 +184,10 @@ class ListQuery(Query, frozen=True, kw_only=True):
     ] = ""
     sort: Annotated[str, field("Field to sort by; `-` before it for descending order.", max_length=64)] = ""
     fields: Annotated[str, field("Only these fields, separated by commas.", max_length=500)] = ""
+
+
+class ListQuery(ListParameters, Query, frozen=True, kw_only=True):
+    """A query for one page of a list."""
 
 
 R = TypeVar("R", bound=type[Request])

@@ -11,6 +11,7 @@ from girginosvm.core import access, feature_levels
 from girginosvm.core.action import AgentRequest, Command, Query, Request
 from girginosvm.core.holdings import Holding
 from girginosvm.core.host import host_types
+from girginosvm.core.tenant_actions import TenantApi
 from girginosvm.core.texts import messages
 
 # Types of ``core`` whose name in the API and in the log is not the name of their class.
@@ -54,6 +55,8 @@ class Feature(msgspec.Struct, frozen=True):
     # For each resource: a query for the ids and names of its objects, to find one by the beginning of its id.
     object_names: dict[str, str] = {}
     actions: tuple[type[Request], ...] = ()
+    # Routes for tenants, which only the tenant portal reaches. ``handlers`` has those of their agent requests.
+    tenant_api: TenantApi = TenantApi()
     schema: tuple[SchemaChange, ...] = ()
     # Answer types whose name in OpenAPI is not the name of their class.
     schema_names: dict[type, str] = {}
@@ -112,6 +115,10 @@ class Registry:
             resource: sql for feature in self.features for resource, sql in feature.object_names.items()
         }
         self.holdings = tuple(holding for feature in self.features for holding in feature.holdings)
+        tenant_apis = [feature.tenant_api for feature in self.features]
+        self.tenant_actions = tuple(kind for api in tenant_apis for kind in api.actions)
+        self.tenant_resolvers = {name: resolver for api in tenant_apis for name, resolver in api.resolvers.items()}
+        self.filter_tenant_error = next((api.filter_error for api in tenant_apis if api.filter_error), None)
         commands = () if is_tested else self.commands.values()
         errors = [error for kind in commands for error in feature_levels.validate_levels(kind, level)]
         errors += [error for feature in self.features for error in _check_schema_levels(feature, level)]

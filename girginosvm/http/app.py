@@ -41,7 +41,7 @@ def create_app(
     app.router.add_get(consoles.PEER_PATH, partial(console_server.serve_node, backend))
     app.router.add_get("/v1/peer/images/{image}", partial(streams.send_image, backend))
     with_release, without_release = (
-        _generated_json(partial(openapi.document, registry, version=version)) for version in (__version__, "1")
+        generated_json(partial(openapi.document, registry, version=version)) for version in (__version__, "1")
     )
 
     async def openapi_document(request: web.Request) -> web.Response:
@@ -53,7 +53,7 @@ def create_app(
         return await with_release(request)
 
     app.router.add_get("/v1/openapi.json", openapi_document)
-    app.router.add_get("/v1/schema", _generated_json(partial(openapi.form_schemas, registry)))
+    app.router.add_get("/v1/schema", generated_json(partial(openapi.form_schemas, registry)))
     app.router.add_routes(problem_pages.routes(assets / "problems"))
     app.router.add_routes(documentation.routes(docs))
 
@@ -82,9 +82,17 @@ async def _check_method(request: web.Request, app: web.Application) -> None:
         raise web.HTTPMethodNotAllowed(request.method, allowed)
 
 
-def error_middleware(log: Logger) -> Any:
-    """Return the middleware that turns every error into a problem response."""
-    rejections = RejectionLog(log)
+def error_middleware(
+    log: Logger,
+    *,
+    address_of: Callable[[web.Request], str] = credentials.client_address,
+    replace: Callable[[Problem], Problem] = lambda problem: problem,
+) -> Any:
+    """Return the middleware that turns every error into a problem response. It sends what ``replace`` returns."""
+    rejections = RejectionLog(log, address_of=address_of)
+
+    def respond(request: web.Request, problem: Problem) -> web.Response:
+        return problems.problem_response(replace(problem), instance=request.rel_url.raw_path)
 
     @web.middleware
     async def handle_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -92,24 +100,24 @@ def error_middleware(log: Logger) -> Any:
             response = await handler(request)
         except Problem as problem:
             rejections.record(request, problem)
-            response = problems.problem_response(problem, instance=request.rel_url.raw_path)
+            response = respond(request, problem)
         except web.HTTPMethodNotAllowed as error:
             allowed = ", ".join(sorted(error.allowed_methods))
             invalid = Invalid(
                 "method-not-allowed",
                 phrase("{method} is not supported for this URL; use {allowed}", method=request.method, allowed=allowed),
             )
-            response = problems.problem_response(invalid, instance=request.rel_url.raw_path)
+            response = respond(request, invalid)
             response.headers["Allow"] = allowed
         except web.HTTPNotFound:
-            response = problems.problem_response(route_not_found(request), instance=request.rel_url.raw_path)
+            response = respond(request, route_not_found(request))
         except web.HTTPException as error:
             invalid = Invalid("request-invalid", phrase("{status} {reason}", status=error.status, reason=error.reason))
-            response = problems.problem_response(invalid, instance=request.rel_url.raw_path)
+            response = respond(request, invalid)
         except (ConnectionError, asyncio.CancelledError):
             raise
         except Exception as error:
-            response = _internal_error(request, error, log)
+            response = respond(request, _internal_error(request, error, log))
         if not response.prepared:
             response.headers.update(static.SECURITY_HEADERS)
             response.headers.setdefault("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
@@ -118,18 +126,18 @@ def error_middleware(log: Logger) -> Any:
     return handle_errors
 
 
-def _internal_error(request: web.Request, error: Exception, log: Logger) -> web.Response:
-    """Log an unexpected exception and return a response with its reference number."""
+def _internal_error(request: web.Request, error: Exception, log: Logger) -> Problem:
+    """Log an unexpected exception and return a problem with its reference number."""
     reference = secrets.token_hex(4)
     stack = "".join(traceback.format_exception(error))[-4000:]
     log.error("http.internal-error", reference=reference, method=request.method, path=request.path, stack=stack)
     detail = phrase(
         "internal error; details are in the log of this node under reference {reference}", reference=reference
     )
-    return problems.problem_response(InternalError("internal-error", detail), instance=request.rel_url.raw_path)
+    return InternalError("internal-error", detail)
 
 
-def _generated_json(generate: Callable[[], object]) -> Callable[[web.Request], Awaitable[web.Response]]:
+def generated_json(generate: Callable[[], object]) -> Callable[[web.Request], Awaitable[web.Response]]:
     """Return a handler that generates its document at the first request: it takes as long as a third of the start."""
     encoded: list[bytes] = []
 

@@ -63,7 +63,7 @@ def _limit_tls_buffers() -> None:
 _limit_tls_buffers()
 
 
-def _bind_unix_socket(path: Path) -> socket.socket:
+def _bind_unix_socket(path: Path, mode: int) -> socket.socket:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -72,6 +72,7 @@ def _bind_unix_socket(path: Path) -> socket.socket:
         listener.bind(str(path))
     finally:
         os.umask(old_umask)
+    path.chmod(mode)
     return listener
 
 
@@ -227,15 +228,15 @@ class HttpListener:
         asyncio.get_running_loop().remove_reader(listener)
         listener.close()
 
-    async def listen_unix(self, path: Path) -> None:
-        """Listen on a socket file that only its owner can open. A file left by a crash is replaced."""
+    async def listen_unix(self, path: Path, *, mode: int = 0o600) -> None:
+        """Listen on a socket file, which by default only its owner can open. A file left by a crash is replaced."""
         create_protocol = await self._protocol_factory()
 
         def serve(connection: socket.socket, _: Any) -> None:
             protocol = _LimitedProtocol(create_protocol(), self._header_timeout_s, lambda *_: None, lambda _: None)
             self._start_connection(connection, None, protocol)
 
-        self._sockets[path] = listener = _bind_unix_socket(path)
+        self._sockets[path] = listener = _bind_unix_socket(path, mode)
         listener.listen(_BACKLOG)
         self._start_accepting(listener, serve)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -65,11 +65,20 @@ _PROBLEM: Final[dict[str, Any]] = {
 def document(registry: Registry, *, version: str) -> dict[str, Any]:
     """Return the OpenAPI document. Actions that only nodes use (``*.report``) are left out."""
     kinds = [kind for kind in registry.actions if not kind.action.permission.endswith(".report")]
-    types = list(kinds) + [_schema_type(kind.action.response) for kind in kinds if kind.action.response is not None]
+    return describe(kinds, registry.schema_names, title="girginosvm", version=version)
+
+
+def describe(
+    kinds: Sequence[type[Request]], schema_names: Mapping[str, str], *, title: str, version: str
+) -> dict[str, Any]:
+    """Return the OpenAPI document of these requests. ``schema_names`` has the public names of types."""
+    types: list[Any] = list(kinds) + [
+        _schema_type(kind.action.response) for kind in kinds if kind.action.response is not None
+    ]
     types.append(Message)  # part of problems, which no action returns
     # Encoding and decoding turns default values (tuples, structs) into arrays and objects.
     generated = msgspec.json.schema_components(types, ref_template=_REF)
-    schemas, components = _with_public_names(msgspec.json.decode(msgspec.json.encode(generated)), registry.schema_names)
+    schemas, components = _with_public_names(msgspec.json.decode(msgspec.json.encode(generated)), schema_names)
     components = _with_portable_tuples(components)
     answering = [kind for kind in kinds if kind.action.response is not None]
     responses = dict(zip(answering, _with_portable_tuples(schemas[len(kinds) :]), strict=False))
@@ -89,7 +98,7 @@ def document(registry: Registry, *, version: str) -> dict[str, Any]:
     security = {"token": {"type": "http", "scheme": "bearer"}}
     return {
         "openapi": "3.1.0",
-        "info": {"title": "girginosvm", "version": version},
+        "info": {"title": title, "version": version},
         "paths": paths,
         "components": {"schemas": components, "headers": _RESPONSE_HEADERS, "securitySchemes": security},
         "security": [{"token": []}],

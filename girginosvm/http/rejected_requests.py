@@ -21,7 +21,14 @@ _NOT_LOGGED: Final = frozenset({"sign-in-needed", "sign-in-failed"})
 class RejectionLog:
     """Writes at most 60 lines a minute. The next line after that contains the number of skipped ones."""
 
-    def __init__(self, log: Logger, *, now: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        log: Logger,
+        *,
+        now: Callable[[], float] = time.monotonic,
+        address_of: Callable[[web.Request], str] = client_address,
+    ) -> None:
+        self._address_of = address_of
         self._log = log
         self._now = now
         self._period_start_s = now()
@@ -45,6 +52,6 @@ class RejectionLog:
             detail=problem.detail,
             method=request.method,
             path=request.path[:200],
-            address=client_address(request),
+            address=self._address_of(request),
             **skipped_field,
         )

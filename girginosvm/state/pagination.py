@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from girginosvm.core.action import ListQuery
+from girginosvm.core.action import ListParameters
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.conditions import parse_condition
 from girginosvm.core.texts.messages import Message
@@ -41,7 +41,7 @@ def fetch_page(
     reader: Reader,
     sql: str,
     columns: dict[str, str],
-    request: ListQuery,
+    request: ListParameters,
     *,
     indexed_fields: frozenset[str] = frozenset(),
     word_list_fields: frozenset[str] = frozenset(),
@@ -100,7 +100,7 @@ def load_page(
     reader: Reader,
     sql: str,
     columns: dict[str, str],
-    request: ListQuery,
+    request: ListParameters,
     *,
     sql_params: tuple[str | int, ...] = (),
 ) -> tuple[list[R], str]:
@@ -216,17 +216,17 @@ def _is_text(text: str) -> bool:
     return "\0" not in text and not any("\ud800" <= character <= "\udfff" for character in text)
 
 
-def _query_digest(request: ListQuery) -> str:
+def _query_digest(request: ListParameters) -> str:
     """Return a digest of the sort order and the filter of a list. A cursor is valid only for the same ones."""
     return hashlib.sha256(msgspec.json.encode([request.sort, request.filter])).hexdigest()[:16]
 
 
-def _encode_cursor(key: Any, row_id: str, request: ListQuery) -> str:
+def _encode_cursor(key: Any, row_id: str, request: ListParameters) -> str:
     data = msgspec.json.encode([key, row_id, _query_digest(request)])
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def _decode_cursor(cursor: str, request: ListQuery) -> tuple[Any, str]:
+def _decode_cursor(cursor: str, request: ListParameters) -> tuple[Any, str]:
     try:
         data = base64.b64decode(cursor + "=" * (-len(cursor) % 4), altchars=b"-_", validate=True)
         key, row_id, digest = msgspec.json.decode(data, type=tuple[_Integer | str, str, str])

@@ -15,6 +15,7 @@ from girginosvm.core.clock import LogClock, SystemClock, SystemRandomSource
 from girginosvm.core.errors import HostError, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.text import strip_accents
+from girginosvm.core.portal_files import PortalFiles
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import start_failure
 from girginosvm.core.system.package_data import ASSETS, DOCS
@@ -45,6 +46,7 @@ from girginosvm.http.app import create_app
 from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 from girginosvm.http.events import EventHub
 from girginosvm.http.listener import HttpListener
+from girginosvm.http.tenants.app import create_tenant_app
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
 from girginosvm.raft.subscriptions import TablesChanged
@@ -294,7 +296,11 @@ class Agent:
     async def _start_api(self, components: Components, hub: EventHub) -> CertificateReconciler:
         context, store, node_name = components.node_context, components.certificates, self._dependencies.node_name
         listener = HttpListener(create_app(REGISTRY, components.backend, hub, self._log, assets=ASSETS, docs=DOCS))
-        self._listeners = (listener,)
+        tenant_listener = HttpListener(create_tenant_app(REGISTRY, components.tenant_backend, self._log))
+        self._listeners = (listener, tenant_listener)
+        portal_files = PortalFiles(self._config.runtime_path())
+        portal_files.create_directories()
+        await tenant_listener.listen_unix(portal_files.socket, mode=0o666)  # its directory keeps other users out
         await listener.listen_unix(self._config.runtime_path("agent.sock"))
         service_manager.report_ready()
         # Use the last reported addresses: observing the host may take seconds. The reconciler adds new ones later.

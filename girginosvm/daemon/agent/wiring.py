@@ -36,6 +36,8 @@ from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation.service import InstallationService
 from girginosvm.daemon.secrets import HashingLimiter, Keyring, hash_password
+from girginosvm.daemon.tenants.backend import TenantApiBackend
+from girginosvm.daemon.tenants.call import AgentAccess
 from girginosvm.daemon.worker.client import SOCKET_NAME, ProcessWorkers
 from girginosvm.features.auth.commands import SetPassword
 from girginosvm.features.auth.tokens import expected_actor_rows
@@ -91,6 +93,7 @@ class Components(NamedTuple):
     certificates: CertificateStore
     bootstrap: ClusterBootstrap
     installation: InstallationService
+    tenant_backend: TenantApiBackend
 
 
 def build_components(
@@ -147,7 +150,12 @@ def build_components(
         ImageUploads(executor, context, base.random_source),
         cluster=identity.cluster,
     )
-    return Components(backend, membership, context, propose, reporter, certificates, bootstrap, services.installation)
+    tenant_backend = TenantApiBackend(
+        REGISTRY, AgentAccess(executor, backend, context, base.readers.read_inline), {}, leader_contact.is_outdated
+    )
+    return Components(
+        backend, membership, context, propose, reporter, certificates, bootstrap, services.installation, tenant_backend
+    )
 
 
 def _build_context(

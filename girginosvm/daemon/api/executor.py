@@ -57,6 +57,13 @@ class _PreparedCommand(NamedTuple):
     expected_rows: tuple[ExpectedRows, ...]
 
 
+class _Sender(NamedTuple):
+    """The actor of a command, and a function that returns the rows which authorize it."""
+
+    actor: Actor
+    authorizing_rows: Callable[[Reader], tuple[ExpectedRows, ...]]
+
+
 async def _no_barrier() -> None:
     """The database of a single node is always up to date."""
 
@@ -129,19 +136,53 @@ class Executor:
         Raises the problem that rejected the command. After OutcomeUnknown it may have been applied.
         """
         access.authorize(actor, type(command).action.permission)
-        _reject_nul(command)
-        command.validate()
         if precondition is not None:
             access.authorize(actor, type(precondition.query).action.permission)
-        compared = original or command
-        digest = self._keyring.digest(type(compared).action.name.encode() + b"\0" + codec.encode(compared))
+        sender = _Sender(actor, lambda reader: self._authorizing_rows(reader, actor))
+        return await self._execute(command, sender, idempotency_key, reason, precondition, original or command)
+
+    async def execute_for_tenant(
+        self,
+        command: Command,
+        actor: Actor,
+        authorizing_rows: Callable[[Reader], tuple[ExpectedRows, ...]],
+        *,
+        idempotency_key: str,
+        original: Request,
+    ) -> Result:
+        """Run a command for a tenant, as ``execute`` does for an operator.
+
+        A tenant has no permissions: the route has checked its role, and has built the command from ``original``.
+        """
+        return await self._execute(command, _Sender(actor, authorizing_rows), idempotency_key, "", None, original)
+
+    async def recorded_result(self, actor: Actor, idempotency_key: str, original: Request) -> Result | None:
+        """Return the result of the earlier request with this key, or None if there was none. Raises its problem."""
+        recorded = await self._readers.read_inline(lambda reader: _find_recorded(reader, actor, idempotency_key))
+        return None if recorded is None else _replay(recorded, self._digest(original))
+
+    def _digest(self, request: Request) -> bytes:
+        return self._keyring.digest(type(request).action.name.encode() + b"\0" + codec.encode(request))
+
+    async def _execute(
+        self,
+        command: Command,
+        sender: _Sender,
+        idempotency_key: str,
+        reason: str,
+        precondition: Precondition | None,
+        original: Request,
+    ) -> Result:
+        reject_nul(command)
+        command.validate()
+        digest = self._digest(original)
 
         async def run() -> Result:
-            return await self._prepare_and_propose(command, actor, idempotency_key, digest, reason, precondition)
+            return await self._prepare_and_propose(command, sender, idempotency_key, digest, reason, precondition)
 
         if not idempotency_key:
             return await run()
-        result, replayed = await self._deduplicator.run_once(actor.id, idempotency_key, digest, run)
+        result, replayed = await self._deduplicator.run_once(sender.actor.id, idempotency_key, digest, run)
         return msgspec.structs.replace(result, replayed=True) if replayed else result
 
     async def query(self, query: Query, actor: Actor) -> Result:
@@ -174,24 +215,22 @@ class Executor:
     async def _prepare_and_propose(
         self,
         command: Command,
-        actor: Actor,
+        sender: _Sender,
         idempotency_key: str,
         digest: bytes,
         reason: str,
         precondition: Precondition | None,
     ) -> Result:
+        actor = sender.actor
         # Only the query of a precondition depends on the viewpoint.
         viewpoint = Viewpoint() if precondition is None else await self._viewpoint()
 
         def prepare(reader: Reader) -> _PreparedCommand | dbs.Row:
             """The prepared command, or the row of the request that already used this key."""
-            if idempotency_key:
-                sql = "SELECT digest, outcome FROM request WHERE actor = ? AND key = ?"
-                recorded = reader.one(sql, (actor.id, idempotency_key))
-                if recorded is not None:
-                    return recorded
+            if (recorded := _find_recorded(reader, actor, idempotency_key)) is not None:
+                return recorded
             reader.viewpoint = viewpoint
-            rows = (*self._check_precondition(precondition, reader), *self._authorizing_rows(reader, actor))
+            rows = (*self._check_precondition(precondition, reader), *sender.authorizing_rows(reader))
             return _PreparedCommand(self._resolve_names(command, reader), reader.log_time_ms, reader.level, rows)
 
         try:
@@ -210,7 +249,7 @@ class Executor:
             return await self._propose_with_retry(data)
         except PreconditionFailed:
             # If the actor lost the permission meanwhile, this raises the better error.
-            await self._readers.read_inline(lambda reader: self._authorizing_rows(reader, actor))
+            await self._readers.read_inline(sender.authorizing_rows)
             raise
 
     async def _encode(
@@ -284,9 +323,7 @@ class Executor:
 
     def _needs_hashing(self, command: Command) -> bool:
         """Whether the command has a password. Hashing is slow, encryption is not."""
-        return any(
-            method == "hash" and getattr(command, name) for name, method in _fields_with("secret", type(command))
-        )
+        return any(method == "hash" and getattr(command, name) for name, method in fields_with("secret", type(command)))
 
     def _protect_secrets(self, command: Command) -> Command:
         return protect_secrets(command, {"hash": self._hash, "seal": self._keyring.encrypt})
@@ -304,7 +341,7 @@ class Executor:
     def _resolve_names(self, request: Any, reader: Reader) -> Any:
         changes: dict[str, str | tuple[str, ...]] = {}
         kind: type[Request] = type(request)
-        for name, resource in _fields_with("ref", kind):
+        for name, resource in fields_with("ref", kind):
             value = getattr(request, name)
             if isinstance(value, tuple):
                 changes[name] = tuple(self._find_id(kind, name, resource, text, reader) for text in value)
@@ -329,7 +366,7 @@ class Executor:
         return resource_id
 
 
-def _reject_nul(command: Command) -> None:
+def reject_nul(command: Request) -> None:
     """Raise Invalid if a text has a NUL character: SQLite would cut it off there."""
     for name in command.__struct_fields__:
         if _has_nul(getattr(command, name)):
@@ -360,7 +397,7 @@ def protect_secrets(struct: S, methods: Mapping[str, Callable[[str], str]]) -> S
     A secret field is a text, a dictionary of texts, or a tuple of structs with secret fields of their own.
     """
     changes: dict[str, object] = {}
-    for name, method in _fields_with("secret", type(struct)):
+    for name, method in fields_with("secret", type(struct)):
         match value := getattr(struct, name):
             case tuple():
                 changes[name] = tuple(protect_secrets(item, methods) for item in value)
@@ -372,10 +409,16 @@ def protect_secrets(struct: S, methods: Mapping[str, Callable[[str], str]]) -> S
 
 
 @cache
-def _fields_with(attribute: str, kind: type[msgspec.Struct]) -> tuple[tuple[str, str], ...]:
+def fields_with(attribute: str, kind: type[msgspec.Struct]) -> tuple[tuple[str, str], ...]:
     """The fields that have this attribute in their metadata, with its value."""
     fields = field_metadata(kind)
     return tuple((name, metadata[attribute]) for name, metadata in fields.items() if metadata.get(attribute))
+
+
+def _find_recorded(reader: Reader, actor: Actor, idempotency_key: str) -> dbs.Row | None:
+    """The row of the request that has used this key before."""
+    sql = "SELECT digest, outcome FROM request WHERE actor = ? AND key = ?"
+    return reader.one(sql, (actor.id, idempotency_key)) if idempotency_key else None
 
 
 def _replay(recorded: dbs.Row, digest: bytes) -> Result:

@@ -5,8 +5,9 @@ Deletions, clones, moves and joins are made from these declarations, so that the
     Holding("vm_note", vm=Delete(), clone=Copy(), join=Copy())
     Holding("backup", vm=Keep(), pool=Block(phrase("backups are in it"), named_by="name"))
 
-A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image``, ``network`` or ``destination`` has the ID
-of the object. ``where`` replaces that by another SQL condition, in which ``?1`` is the ID.
+A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image``, ``network``, ``destination`` or
+``customer`` has the ID of the object, or whose column ``project`` has its name. ``where`` replaces that by another SQL
+condition, in which ``?1`` is the ID.
 
 The rules also apply to old log entries. So one that is added to a released table needs the ``level`` of the next
 release. A rule for a new table needs none.
@@ -23,7 +24,7 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 
 # Each kind is also the name of the table of its objects, which has the columns ``id`` and ``name``.
-Kind = Literal["vm", "node", "pool", "image", "network", "destination", "backup_key"]
+Kind = Literal["vm", "node", "pool", "image", "network", "destination", "backup_key", "customer", "project"]
 KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
 Value = str | int | None
 
@@ -112,6 +113,8 @@ class Holding(msgspec.Struct, frozen=True):
     network: Rules = ()
     destination: Rules = ()
     backup_key: Rules = ()  # it has no name, so a hint must not be a function
+    customer: Rules = ()
+    project: Rules = ()  # also when its customer is removed
     # Rows that are deleted with their VM need ``clone`` and ``join``. If they also name a node, they need ``move``.
     clone: Copy | NoCopy | None = None
     join: Copy | NoCopy | Block | None = None

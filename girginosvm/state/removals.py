@@ -97,7 +97,9 @@ def _rules(db: Reader | Tx, holdings: Iterable[Holding], kind: Kind) -> Iterator
 
 
 def _condition(rule: Block | Delete, kind: Kind) -> str:
-    return rule.where or f"{kind} = ?1"
+    if rule.where:
+        return rule.where
+    return "project = (SELECT name FROM project WHERE id = ?1)" if kind == "project" else f"{kind} = ?1"
 
 
 def apply_rule(tx: Tx, table: str, rule: Rule | Follow, kind: Kind, object_id: str) -> None:

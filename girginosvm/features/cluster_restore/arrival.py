@@ -71,7 +71,14 @@ def give_way(tx: Tx, present: Vm, node: str, found: Return, disks: tuple[Importe
         if not is_device(disk.path):
             pool, image = row_copies.pool_id(tx, disk.pool), "" if disk.full_copy else disk.image
             storage.retain_disk(
-                tx, node, disk.path, pool=pool, size_bytes=disk.size_bytes, image=image, vm_name=present.name
+                tx,
+                node,
+                disk.path,
+                pool=pool,
+                size_bytes=disk.size_bytes,
+                image=image,
+                vm_name=present.name,
+                vm=present.id,
             )
     _end_guest(tx, present, loser=node, winner=present.node, generation=found.generation)
 

@@ -75,7 +75,14 @@ def _end(tx: Tx, part: DiskChange) -> None:
     tx.execute("DELETE FROM disk_change WHERE vm = ? AND node = ? AND minor = ?", (part.vm, part.node, part.minor))
     if part.keeps:
         storage.retain_disk(
-            tx, part.node, part.backing, pool=part.pool, size_bytes=part.size_bytes, image="", vm_name=part.name
+            tx,
+            part.node,
+            part.backing,
+            pool=part.pool,
+            size_bytes=part.size_bytes,
+            image="",
+            vm_name=part.name,
+            vm=part.vm,
         )
 
 

@@ -331,6 +331,7 @@ class ReportLeftover(Command, frozen=True, kw_only=True):
                     size_bytes=disk.size_bytes,
                     image=disk.image,
                     vm_name=row.name,
+                    vm=self.vm,
                 )
         tx.execute("DELETE FROM vm_leftover WHERE node = ? AND vm = ? AND generation = ?", leftover)
         return {"vm": self.vm}

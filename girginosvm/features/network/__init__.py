@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, Call, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import commands, expected_leases, queries, responses, schema, service, vpc
 
 
@@ -42,6 +43,7 @@ MANIFEST: Final = Feature(
         Holding(
             "network",
             node=Delete(where="node = ?1 AND id NOT IN (SELECT network FROM vm_nic)", level=2),
+            project=Block(phrase("it has these networks"), hint="girginosvm net list", named_by="name"),
             restore=Keep(),
         ),
         Holding("network_problem", node=Delete(), network=Delete()),
@@ -58,7 +60,7 @@ MANIFEST: Final = Feature(
             restore=Keep(),
         ),
         Holding("lease6", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND, restore=Keep()),
-        Holding("lease_history", vm=Keep()),
+        Holding("lease_history", vm=Keep(), project=Keep()),
     ),
     schema_names={responses.LeaseInfo: "Leased"},
     # A network changes how every host reaches others.

@@ -8,6 +8,7 @@ from typing import Any, Final
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.service import ensure_project
 from girginosvm.features.network import shared_bridges
 from girginosvm.features.network.records import NetworkDefinition, network_named, networks_on_bridge
 from girginosvm.state.tx import Tx
@@ -47,5 +48,6 @@ def insert_network(tx: Tx, *, name: str, bridge: str, **columns: Any) -> str:
         columns["number"] = others[0].number
     network = tx.new_id()
     tx.insert("network", id=network, created_index=tx.index, name=name, bridge=bridge, **columns)
+    ensure_project(tx, columns.get("project", ""))
     tx.event("network.added", "network", network, event_text("network.added", name=name, bridge=bridge))
     return network

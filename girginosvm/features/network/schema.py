@@ -136,4 +136,5 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(8, "CREATE INDEX network_project ON network (project);\n", level=3),
 )

@@ -244,7 +244,14 @@ class ReportReplicaRemoved(Command, frozen=True, kw_only=True):
         name = _name(tx, self.vm)
         for disk in disks_in_copy(tx, self.vm, self.node) if row["keeps"] else ():
             storage.insert_retained_disk(
-                tx, self.node, disk.backing, pool=disk.pool, size_bytes=disk.size_bytes, image="", vm_name=name
+                tx,
+                self.node,
+                disk.backing,
+                pool=disk.pool,
+                size_bytes=disk.size_bytes,
+                image="",
+                vm_name=name,
+                vm=self.vm,
             )
         tx.execute("DELETE FROM replica WHERE vm = ? AND node = ?", (self.vm, self.node))
         nodes.delete_report_numbers(tx, f"replica {self.vm}")

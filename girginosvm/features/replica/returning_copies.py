@@ -89,7 +89,7 @@ def retain_all(tx: Tx, vm: str, name: str) -> dict[str, ReturningCopy]:
             copies[node] = copy
         for disk in disks_of(tx, vm):
             storage.retain_disk(
-                tx, node, disk.backing, pool=disk.pool, size_bytes=disk.size_bytes, image="", vm_name=name
+                tx, node, disk.backing, pool=disk.pool, size_bytes=disk.size_bytes, image="", vm_name=name, vm=vm
             )
     tx.execute("DELETE FROM replica WHERE vm = ?", (vm,))
     return copies

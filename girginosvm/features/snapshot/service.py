@@ -84,7 +84,7 @@ def leave_in_disks(tx: Tx, vm: Vm) -> None:
     for row in snapshots_of(tx, vm.id):
         tx.execute("DELETE FROM snapshot WHERE id = ?", (row.id,))
         if row.memory_path:
-            columns = {"pool": row.pool, "image": "", "vm_name": vm.name}
+            columns = {"pool": row.pool, "image": "", "vm_name": vm.name, "vm": vm.id}
             storage.retain_disk(tx, vm.node, row.memory_path, size_bytes=vm.memory_bytes, **columns)
             storage.purge_disk(tx, vm.node, row.memory_path)
 

@@ -46,6 +46,7 @@ MANIFEST: Final = Feature(
             image=Block(
                 phrase("these retained disks are linked clones of it"), hint=_RETAINED_DISKS_HINT, named_by="path"
             ),
+            project=Block(phrase("it has these retained disks"), hint=_RETAINED_DISKS_HINT, named_by="path"),
         ),
     ),
     schema_names={

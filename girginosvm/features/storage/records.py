@@ -26,6 +26,7 @@ class RetainedDisk(Record, frozen=True, kw_only=True, rename={"retained_at_ms": 
     vm_name: str
     retained_at_ms: int
     deleting: bool = False
+    project: str = ""  # empty if it is not known
 
 
 def find_pool(db: Database, pool: str) -> Pool | None:

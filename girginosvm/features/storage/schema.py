@@ -102,4 +102,13 @@ CREATE TABLE pool_acceptance (
 """,
         level=3,
     ),
+    # A retained disk stays in the project of its VM. The project is empty if that is not known.
+    SchemaChange(
+        9,
+        """
+ALTER TABLE disk_kept ADD COLUMN project TEXT NOT NULL DEFAULT '';
+CREATE INDEX disk_kept_project ON disk_kept (project);
+""",
+        level=3,
+    ),
 )

@@ -74,7 +74,7 @@ def _at_most_free(db: Database, left_bytes: int, free_bytes: int) -> int:
     return min(left_bytes, free_bytes)
 
 
-def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str) -> None:
+def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str, vm: str) -> None:
     """Retain a disk that its VM no longer uses. It stays provisioned until a user deletes or forgets it.
 
     ``image`` is the one that it needs as a linked clone, or empty.
@@ -82,7 +82,7 @@ def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, ima
     before = _take_earlier_row(tx, node, path)
     if before is not None:
         pool, size_bytes, image = pool or before.pool, max(size_bytes, before.size_bytes), image or before.image
-    insert_retained_disk(tx, node, path, pool=pool, size_bytes=size_bytes, image=image, vm_name=vm_name)
+    insert_retained_disk(tx, node, path, pool=pool, size_bytes=size_bytes, image=image, vm_name=vm_name, vm=vm)
 
 
 @since(version=2, before=legacy.ignore_earlier_row)
@@ -133,11 +133,17 @@ def reported_pools(reader: Reader, node: str) -> tuple[PoolReport, ...]:
     return tuple(reports)
 
 
-def insert_retained_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str) -> None:
-    """List a disk that no VM has any more. ``image`` is the one that it needs as a linked clone, or empty."""
+def insert_retained_disk(
+    tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str, vm: str
+) -> None:
+    """List a disk that no VM has any more. ``image`` is the one that it needs as a linked clone, or empty.
+
+    The disk stays in the project of ``vm``. It has none if that VM is no longer in the cluster.
+    """
+    disk = tx.new_id()
     tx.insert(
         "disk_kept",
-        id=tx.new_id(),
+        id=disk,
         created_index=tx.index,
         path=path,
         pool=pool,
@@ -146,4 +152,12 @@ def insert_retained_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes:
         image=image,
         vm_name=vm_name,
         at_ms=tx.log_time_ms,
+    )
+    _inherit_project(tx, disk, vm)
+
+
+@since(level=3)
+def _inherit_project(tx: Tx, disk: str, vm: str) -> None:
+    tx.execute(
+        "UPDATE disk_kept SET project = ifnull((SELECT project FROM vm WHERE id = ?), '') WHERE id = ?", (vm, disk)
     )

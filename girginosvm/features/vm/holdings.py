@@ -50,6 +50,11 @@ HOLDINGS: Final = (
             Call(give_up_creations, level=3),
         ),
         image=Keep(),
+        project=Block(
+            phrase("it has these VMs"),
+            hint=phrase("delete them, or move them to another project: girginosvm vm set VM --project NAME"),
+            named_by="name",
+        ),
         join=Block(
             phrase("these VMs are being deleted"), hint=WAIT_HINT, named_by="name", where="node = ?1 AND doomed <> ''"
         ),

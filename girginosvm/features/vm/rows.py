@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.service import ensure_project
 from girginosvm.features.expected_vm.service import require_name_not_reserved
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import legacy
@@ -49,6 +50,7 @@ def insert_vm(
     """Insert the row of a VM. ``columns`` are those of the table, with defaults for the optional ones."""
     lists = {"ssh_keys": _json_list(ssh_keys), "tags": _json_list(tags)}
     tx.insert("vm", id=vm, created_index=tx.index, **(_DEFAULTS | lists | columns))
+    ensure_project(tx, str(columns["project"]))
 
 
 def _json_list(texts: tuple[str, ...]) -> str:
@@ -120,7 +122,7 @@ def retain_disk(tx: Tx, vm: Vm, disk: Disk) -> None:
     """Add a disk of a VM to the list of retained disks."""
     image = "" if disk.full_copy else disk.image
     storage.retain_disk(
-        tx, vm.node, disk.path, pool=disk.pool, size_bytes=disk.size_bytes, image=image, vm_name=vm.name
+        tx, vm.node, disk.path, pool=disk.pool, size_bytes=disk.size_bytes, image=image, vm_name=vm.name, vm=vm.id
     )
 
 

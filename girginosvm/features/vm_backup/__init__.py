@@ -40,6 +40,11 @@ HOLDINGS: Final = (
             Delete(),  # the files stay, and a scan finds them again
         ),
         backup_key=Block(phrase("backups of these VMs need it"), named_by="vm_name", where="key = ?1"),
+        project=Block(
+            phrase("it has backups of these VMs"),
+            hint=lambda name: phrase("girginosvm vm backup list --filter project={name} shows them", name=name),
+            named_by="vm_name",
+        ),
         host_return=service.follow_host,
     ),
     Holding(

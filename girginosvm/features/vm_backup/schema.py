@@ -84,4 +84,5 @@ END;
         level=3,
     ),
     SchemaChange(4, "CREATE INDEX vm_backup_damaged ON vm_backup (vm) WHERE damage <> '';", level=3),
+    SchemaChange(5, "CREATE INDEX vm_backup_project ON vm_backup (project);", level=3),
 )

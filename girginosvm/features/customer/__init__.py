@@ -1,0 +1,29 @@
+"""Customers and their projects. An object belongs to the customer of its project."""
+
+from typing import Final
+
+from girginosvm.core.holdings import Delete, Holding
+from girginosvm.core.registry import Feature
+from girginosvm.features.customer import commands, queries, records, schema
+
+MANIFEST: Final = Feature(
+    name="customer",
+    resolvers={"customer": records.resolve_customer, "project": records.resolve_project},
+    object_names={"customer": "SELECT id, name FROM customer", "project": "SELECT id, name FROM project"},
+    actions=(
+        queries.ListCustomers,
+        queries.ShowCustomer,
+        commands.CreateCustomer,
+        commands.ChangeCustomer,
+        commands.RemoveCustomer,
+        queries.ListProjects,
+        queries.ShowProject,
+    ),
+    schema=schema.CHANGES,
+    holdings=(Holding("project", customer=Delete()),),
+    event_messages={
+        "customer.created": "customer {name} was created with project {project}",
+        "customer.changed": "customer {name} was changed: {fields}",
+        "customer.removed": "customer {name} was deleted",
+    },
+)

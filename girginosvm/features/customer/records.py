@@ -1,0 +1,73 @@
+"""The rows of customers and projects as records, and the functions that load them."""
+
+from __future__ import annotations
+
+from girginosvm.state.records import Database, Record
+
+
+class Customer(Record, frozen=True, kw_only=True):
+    """A company or person that owns projects."""
+
+    id: str
+    name: str
+    email: str
+    external_id: str  # its ID in a billing system, or empty
+    notes: str
+    self_service: bool  # its tenants may create and delete VMs
+    require_second_factor: bool  # of its tenants
+    suspended_at_ms: int  # 0 unless it is suspended
+    suspension_reason: str
+    created_at_ms: int
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether its VMs are kept off, and its tenants can only read."""
+        return self.suspended_at_ms > 0
+
+
+class Project(Record, frozen=True, kw_only=True):
+    """A group of VMs, networks, retained disks and backups. They belong to its customer, if it has one."""
+
+    id: str
+    name: str
+    customer: str | None
+    customer_since_index: int  # the log entry that gave it to this customer
+    notes: str
+    created_at_ms: int
+
+
+def find_customer(db: Database, customer: str) -> Customer | None:
+    """Return the customer with this ID, or None."""
+    return db.load_one(Customer, "SELECT * FROM customer WHERE id = ?", (customer,))
+
+
+def find_project(db: Database, project: str) -> Project | None:
+    """Return the project with this ID, or None."""
+    return db.load_one(Project, "SELECT * FROM project WHERE id = ?", (project,))
+
+
+def project_named(db: Database, name: str) -> Project | None:
+    """Return the project with exactly this name, or None."""
+    return db.load_one(Project, "SELECT * FROM project WHERE name = ?", (name,))
+
+
+def projects_of(db: Database, customer: str) -> list[Project]:
+    """Return the projects of a customer, the oldest first."""
+    return db.load(Project, "SELECT * FROM project WHERE customer = ? ORDER BY created_index, id", (customer,))
+
+
+def resolve_customer(db: Database, text: str) -> str | None:
+    """Return the ID of the customer that has this ID or name, or the external ID after ``external:``."""
+    text = text.strip()
+    if text.startswith("external:"):
+        sql = "SELECT id FROM customer WHERE external_id = ? AND external_id <> ''"
+        found: str | None = db.value(sql, (text.removeprefix("external:"),))
+        return found
+    found = db.value("SELECT id FROM customer WHERE id = ?", (text,))
+    return found or db.value("SELECT id FROM customer WHERE name = ?", (text.lower(),))
+
+
+def resolve_project(db: Database, text: str) -> str | None:
+    """Return the ID of the project that has this ID or name. Names from earlier releases may have capital letters."""
+    project = find_project(db, text) or project_named(db, text) or project_named(db, text.strip().lower())
+    return project.id if project else None

@@ -136,6 +136,14 @@ CREATE TABLE cluster_restore (
   first_minor INTEGER NOT NULL
 ) STRICT;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE customer (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, email TEXT NOT NULL,
+  external_id TEXT NOT NULL DEFAULT '', notes TEXT NOT NULL DEFAULT '', self_service INTEGER NOT NULL DEFAULT 0,
+  require_second_factor INTEGER NOT NULL DEFAULT 0, suspended_at_ms INTEGER NOT NULL DEFAULT 0,
+  suspension_reason TEXT NOT NULL DEFAULT '', created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE UNIQUE INDEX customer_external_id ON customer (external_id) WHERE external_id <> '';
+CREATE INDEX customer_order ON customer (created_index, id);
 CREATE TABLE destination (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, secrets TEXT NOT NULL, created_at_ms INTEGER NOT NULL
@@ -162,11 +170,12 @@ CREATE TRIGGER disk_kept_freed AFTER DELETE ON disk_kept BEGIN
 END;
 CREATE TABLE disk_kept (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, path TEXT NOT NULL, pool TEXT NOT NULL,
-  node TEXT NOT NULL, size_bytes INTEGER NOT NULL, image TEXT NOT NULL, vm_name TEXT NOT NULL, at_ms INTEGER NOT NULL, deleting INTEGER NOT NULL DEFAULT 0,
+  node TEXT NOT NULL, size_bytes INTEGER NOT NULL, image TEXT NOT NULL, vm_name TEXT NOT NULL, at_ms INTEGER NOT NULL, deleting INTEGER NOT NULL DEFAULT 0, project TEXT NOT NULL DEFAULT '',
   UNIQUE (path, node)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX disk_kept_image ON disk_kept (image);
 CREATE INDEX disk_kept_pool ON disk_kept (pool, node);
+CREATE INDEX disk_kept_project ON disk_kept (project);
 CREATE TABLE doctor_finding (
   node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
@@ -311,6 +320,7 @@ CREATE TABLE network (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX network_bridge ON network (bridge);
 CREATE INDEX network_number ON network (number);
+CREATE INDEX network_project ON network (project);
 CREATE TABLE network_gap (gap_ms INTEGER PRIMARY KEY, node TEXT NOT NULL, at_ms INTEGER NOT NULL) STRICT;
 CREATE TABLE network_problem (
   network TEXT NOT NULL, node TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, node)
@@ -434,6 +444,12 @@ CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+CREATE TABLE project (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, customer TEXT,
+  customer_since_index INTEGER NOT NULL DEFAULT 0, notes TEXT NOT NULL DEFAULT '', created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX project_customer ON project (customer, name);
+CREATE INDEX project_order ON project (created_index, id);
 CREATE TABLE released_address (
   network TEXT NOT NULL, version INTEGER NOT NULL, number INTEGER NOT NULL, released_index INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
@@ -826,6 +842,7 @@ CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
 CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 CREATE INDEX vm_backup_of_deleted_vm ON vm_backup (policy, vm_deleted_at_ms, id) WHERE vm_deleted_at_ms > 0;
 CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
+CREATE INDEX vm_backup_project ON vm_backup (project);
 CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);

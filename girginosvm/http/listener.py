@@ -23,6 +23,7 @@ from typing import Any, Final
 
 from aiohttp import web, web_response
 
+from girginosvm.core.system.socket_paths import short_address
 from girginosvm.http.certificates.client_hello import read_client_hello
 
 # Limits of a request: length of a header line, number of headers, seconds for the header and between two requests.
@@ -69,7 +70,8 @@ def _bind_unix_socket(path: Path, mode: int) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     old_umask = os.umask(0o177)
     try:
-        listener.bind(str(path))
+        with short_address(path) as address:
+            listener.bind(address)
     finally:
         os.umask(old_umask)
     path.chmod(mode)

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
+from girginosvm.core.system.socket_paths import short_address
 from girginosvm.http.listener import HttpListener
 from tests.support.sample_server import SampleServer
 
@@ -228,3 +229,14 @@ def test_client_that_connects_just_before_the_end_is_not_left_waiting(family: in
         stack.callback(gc.enable)
         asyncio.run(connect_and_close())
         assert select.select([client], [], [], 2)[0], "neither an answer nor the end of the connection"
+
+
+async def test_socket_may_lie_deeper_than_a_socket_address_is_long(tmp_path: Path):
+    listener, path = HttpListener(web.Application()), tmp_path / ("d" * 120) / "socket"
+    await listener.listen_unix(path)
+    with short_address(path) as address:
+        reader, writer = await asyncio.open_unix_connection(address)
+    writer.write(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+    assert await reader.readline() == b"HTTP/1.1 404 Not Found\r\n"
+    writer.close()
+    await listener.close()

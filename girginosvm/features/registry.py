@@ -62,6 +62,7 @@ FEATURES: Final = (
     "restore_test",
     "backup_files",
     "customer",
+    "tenant",
     "inventory",
     "storage_health",
     "alert",

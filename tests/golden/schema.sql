@@ -687,6 +687,37 @@ CREATE TABLE storage_health (
   size_bytes INTEGER NOT NULL, pools TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (node, kind, key)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX storage_health_state ON storage_health (state);
+CREATE TABLE tenant_link (
+  secret_hash TEXT PRIMARY KEY, user TEXT NOT NULL, kind TEXT NOT NULL CHECK (kind IN ('sign-in', 'invitation')),
+  opens_vm TEXT NOT NULL, created_by TEXT NOT NULL, expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX tenant_link_creator ON tenant_link (created_by);
+CREATE INDEX tenant_link_expiry ON tenant_link (expires_at_ms);
+CREATE INDEX tenant_link_user ON tenant_link (user);
+CREATE TABLE tenant_recovery_code (
+  user TEXT NOT NULL, code_hash TEXT NOT NULL, PRIMARY KEY (user, code_hash)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_second_factor (
+  user TEXT PRIMARY KEY, secret TEXT NOT NULL, is_confirmed INTEGER NOT NULL, last_step INTEGER NOT NULL,
+  attempts INTEGER NOT NULL, last_attempt_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_session (
+  id TEXT PRIMARY KEY, user TEXT NOT NULL, secret_hash TEXT NOT NULL UNIQUE, address TEXT NOT NULL,
+  created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX tenant_session_expiry ON tenant_session (expires_at_ms);
+CREATE INDEX tenant_session_user ON tenant_session (user);
+CREATE TABLE tenant_token (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, user TEXT NOT NULL, name TEXT NOT NULL,
+  role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), secret_hash TEXT NOT NULL UNIQUE,
+  created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, UNIQUE (user, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_user (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, customer TEXT NOT NULL, email TEXT NOT NULL,
+  role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), password_hash TEXT NOT NULL,
+  created_at_ms INTEGER NOT NULL, signed_in_at_ms INTEGER, UNIQUE (customer, email)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX tenant_user_email ON tenant_user (email);
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
   role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')), token_hash TEXT NOT NULL UNIQUE,

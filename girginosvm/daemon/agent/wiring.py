@@ -12,6 +12,7 @@ from girginosvm.core.clock import Clock, LogClock, RandomSource
 from girginosvm.core.errors import Conflict
 from girginosvm.core.ids import member_uri
 from girginosvm.core.logger import Logger
+from girginosvm.core.registry import Registry
 from girginosvm.core.settings import Settings
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
@@ -38,6 +39,7 @@ from girginosvm.daemon.installation.service import InstallationService
 from girginosvm.daemon.secrets import HashingLimiter, Keyring, hash_password
 from girginosvm.daemon.tenants.backend import TenantApiBackend
 from girginosvm.daemon.tenants.call import AgentAccess
+from girginosvm.daemon.tenants.sign_in import TenantSignIn
 from girginosvm.daemon.worker.client import SOCKET_NAME, ProcessWorkers
 from girginosvm.features.auth.commands import SetPassword
 from girginosvm.features.auth.tokens import expected_actor_rows
@@ -150,12 +152,19 @@ def build_components(
         ImageUploads(executor, context, base.random_source),
         cluster=identity.cluster,
     )
-    tenant_backend = TenantApiBackend(
-        REGISTRY, AgentAccess(executor, backend, context, base.readers.read_inline), {}, leader_contact.is_outdated
-    )
+    tenant_access = AgentAccess(executor, backend, context, base.readers.read_inline)
+    tenant_backend = build_tenant_backend(REGISTRY, tenant_access, leader_contact, base.random_source)
     return Components(
         backend, membership, context, propose, reporter, certificates, bootstrap, services.installation, tenant_backend
     )
+
+
+def build_tenant_backend(
+    registry: Registry, agent: AgentAccess, leader_contact: LeaderContact, random_source: RandomSource
+) -> TenantApiBackend:
+    """Create what answers the requests of tenants."""
+    sign_in = TenantSignIn(agent, random_source, leader_contact.is_isolated)
+    return TenantApiBackend(registry, agent, sign_in.handlers(), leader_contact.is_outdated)
 
 
 def _build_context(

@@ -101,10 +101,10 @@ class TenantApiBackend:
         return value if isinstance(value, TenantResult) else TenantResult(value, call.replayed)
 
     def filter_error(self, problem: Problem) -> Problem:
-        """See ``TenantBackend.filter_error``. The original of a replaced error is logged at the level ``debug``."""
+        """See ``TenantBackend.filter_error``. The original of an error that gets another code is logged."""
         shown = (self._registry.filter_tenant_error or hide_details)(problem)
-        if shown is not problem:
-            self._agent.context.log.debug("tenant.error", code=problem.code, detail=problem.detail)
+        if shown.code != problem.code:
+            self._agent.context.log.info("tenant.error", code=problem.code, detail=problem.detail)
         return shown
 
     async def _run_command(self, call: Call, request: TenantCommand, idempotency_key: str) -> TenantResult:

@@ -43,6 +43,7 @@ SAFE_CODES: Final = frozenset(
         "token-invalid",
         "too-many",
         # Users and tokens
+        "invitation-own",
         "last-owner",
         "password-same",
         "password-weak",
@@ -55,6 +56,7 @@ SAFE_CODES: Final = frozenset(
         "tenant-missing",
         "token-exists",
         "token-missing",
+        "user-missing",
     }
 )
 

@@ -32,10 +32,11 @@ CREATE TABLE tenant_token (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE tenant_link (
   secret_hash TEXT PRIMARY KEY, user TEXT NOT NULL, kind TEXT NOT NULL CHECK (kind IN ('sign-in', 'invitation')),
-  opens_vm TEXT NOT NULL, expires_at_ms INTEGER NOT NULL
+  opens_vm TEXT NOT NULL, created_by TEXT NOT NULL, expires_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX tenant_link_user ON tenant_link (user);
 CREATE INDEX tenant_link_expiry ON tenant_link (expires_at_ms);
+CREATE INDEX tenant_link_creator ON tenant_link (created_by);
 CREATE TABLE tenant_second_factor (
   user TEXT PRIMARY KEY, secret TEXT NOT NULL, is_confirmed INTEGER NOT NULL, last_step INTEGER NOT NULL,
   attempts INTEGER NOT NULL, last_attempt_at_ms INTEGER NOT NULL

@@ -1,0 +1,55 @@
+// The first tab of a VM: how to reach it, its size, and its traffic in this month.
+import { h, icon } from "../../components/dom.js";
+import { card, copyable, facts, linkButton } from "../../components/parts.js";
+import { get, vmPath } from "../../http.js";
+import { bytes, dateTime, language, mebibytes, number, t } from "../../i18n.js";
+import { mayChange } from "../../permissions.js";
+import { to } from "../../router.js";
+import { usageBar } from "../quota.js";
+
+function addressesCard(vm) {
+  const consoleLink = mayChange(vm) && linkButton([icon("console"), t("console.open.do")], to("vms", vm.id, "console"));
+  const addresses = vm.addresses.map((address) => [address.includes(":") ? "IPv6" : "IPv4", copyable(address)]);
+  return card({ title: t("vm.addresses"), buttons: consoleLink }, addresses.length ? facts(addresses) : h("p", { class: "no-rows" }, t("vm.no-address")));
+}
+
+const detailsCard = (vm) =>
+  card(
+    { title: t("vm.details") },
+    facts([
+      [t("plan"), vm.plan],
+      [t("resource.vcpu"), number(vm.vcpu)],
+      [t("resource.memory"), mebibytes(vm.memory_mb)],
+      [t("resource.disk"), vm.disks.map((disk) => mebibytes(disk.size_gb * 1024)).join(" + ")],
+      [t("image"), vm.image],
+      [t("project"), vm.project],
+      [t("vm.created"), dateTime(vm.created_at)],
+    ]),
+  );
+
+function dayTable(days) {
+  const format = new Intl.DateTimeFormat(language(), { dateStyle: "medium", timeZone: "UTC" });
+  const titles = [t("range.day"), t("series.received_bytes_s"), t("series.sent_bytes_s")];
+  const line = ({ day, received_bytes: received, sent_bytes: sent }) =>
+    h("tr", {}, h("th", { scope: "row" }, format.format(new Date(day))), h("td", {}, bytes(received)), h("td", {}, bytes(sent)));
+  const head = h("thead", {}, h("tr", {}, titles.map((title) => h("th", { scope: "col" }, title))));
+  return h("details", {}, h("summary", {}, t("traffic.days")), h("table", { class: "figures" }, head, h("tbody", {}, days.map(line))));
+}
+
+function trafficCard({ received_bytes: received, sent_bytes: sent, included_bytes: included, days }) {
+  const usedText = included !== null && t("used-of", { used: bytes(received + sent), limit: bytes(included) });
+  return card(
+    { title: t("traffic"), text: t("traffic.say") },
+    facts([
+      [t("series.received_bytes_s"), bytes(received)],
+      [t("series.sent_bytes_s"), bytes(sent)],
+      [t("traffic.included"), usedText ? [usedText, usageBar(received + sent, included, usedText)] : t("quota.no-limit")],
+    ]),
+    days.length > 0 && dayTable(days),
+  );
+}
+
+export const overviewTab = (id) => ({
+  load: () => get(`${vmPath(id)}/traffic`),
+  draw: (traffic, vm) => h("div", { class: "columns" }, h("div", { class: "cards" }, addressesCard(vm), trafficCard(traffic)), detailsCard(vm)),
+});

@@ -1,0 +1,48 @@
+// The account: one's own sign-in, the users of the customer, and API tokens.
+import { button, card, facts, pageHead, row, rows, tabs } from "../../components/parts.js";
+import { loadUser, signOut } from "../../http.js";
+import { t } from "../../i18n.js";
+import { live } from "../../live.js";
+import { showProblem } from "../../operations.js";
+import { isOwner } from "../../permissions.js";
+import { to } from "../../router.js";
+import { passwordDialog } from "./password.js";
+import { removeDialog, setUpDialog } from "./second_factor.js";
+import { tokensSection } from "./tokens.js";
+import { usersSection } from "./users.js";
+
+function factorRow(user) {
+  if (!user.second_factor) return row("factor", t("factor"), [t("factor.off")], button(t("factor.set-up"), setUpDialog));
+  const details = [t("factor.on", { n: user.recovery_codes_left })];
+  return row("factor", t("factor"), details, button(t("remove"), removeDialog));
+}
+
+const drawProfile = (user) => [
+  card(
+    { title: user.email },
+    facts([
+      [t("customer"), user.customer],
+      [t("role"), `${t(`role.${user.role}`)}: ${t(`role.${user.role}.say`)}`],
+    ]),
+  ),
+  card(
+    { title: t("account.security") },
+    rows([
+      row("password", t("password"), [!user.has_password && t("password.none")], button(t(user.has_password ? "edit" : "password.set"), passwordDialog)),
+      factorRow(user),
+    ]),
+  ),
+];
+
+const SECTIONS = { profile: () => live(loadUser, drawProfile), users: usersSection, tokens: tokensSection };
+
+export function accountPage(wanted) {
+  const names = Object.keys(SECTIONS).filter((name) => name !== "users" || isOwner());
+  const current = names.includes(wanted) ? wanted : "profile";
+  const links = names.map((name) => [to("account", name), t(`account.${name}`)]);
+  return [
+    pageHead(t("place.account"), button(t("sign-out"), () => signOut().catch(showProblem))),
+    tabs(t("place.account"), links, to("account", current)),
+    SECTIONS[current](),
+  ];
+}

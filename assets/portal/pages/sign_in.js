@@ -1,0 +1,127 @@
+// The pages before the portal: sign-in by password or link, the code of the second factor, and setting that up.
+import { brandMark, supportLine } from "../brand.js";
+import { h } from "../components/dom.js";
+import { choices, fieldProblem, form, passwordField, submitButton, textField } from "../components/form.js";
+import { languageAndTheme } from "../components/frame/appearance.js";
+import { button } from "../components/parts.js";
+import { statusNote } from "../components/status_note.js";
+import { loadUser, send, signOut } from "../http.js";
+import { t } from "../i18n.js";
+import { showProblem } from "../operations.js";
+import { to } from "../router.js";
+import { checkRepetition, newPasswordFields } from "./account/password.js";
+import { appCodeField, secondFactorSteps } from "./account/second_factor.js";
+
+// {kind, secret} of the link that was opened and is not used yet.
+let link = null;
+
+/** Take the secret of a link out of the address, so that it is neither in the history nor in a bookmark. */
+export function takeLink([kind, secret]) {
+  if (!["sign-in", "invitation"].includes(kind)) return;
+  link = secret ? { kind, secret } : null;
+  history.replaceState(null, "", to("vms"));
+}
+
+/** Whether a link has to be used first. It may be for another user than the one who is signed in. */
+export const isLinkOpen = () => link !== null;
+
+/** Returns {element, show(title, ...content)}. */
+function entrance() {
+  const box = h("div", { class: "card" });
+  const element = h(
+    "main",
+    { class: "entrance" },
+    h("div", { class: "tools" }, languageAndTheme()),
+    h("p", { class: "brand" }, brandMark()),
+    box,
+    supportLine(),
+  );
+  function show(title, ...content) {
+    box.replaceChildren(h("h1", {}, title), ...content.filter(Boolean));
+    box.querySelector("input")?.setAttribute("autofocus", "");
+    box.querySelector("input")?.focus();
+  }
+  return { element, show };
+}
+
+/** `enter()` is called when a user has signed in. `notice`: why the page is shown. */
+export function signInPage(enter, notice) {
+  const { element, show } = entrance();
+  const backButton = () => button(t("sign-in.back"), () => askPassword(), "quiet");
+
+  /** Send what is known so far, and ask for what the server still needs. */
+  async function attempt(path, values) {
+    try {
+      const { vm } = await send("POST", path, values);
+      await loadUser();
+      link = null;
+      if (vm) history.replaceState(null, "", to("vms", vm));
+      enter();
+    } catch (problem) {
+      if (problem.code === "code-required") askCode(path, values, false);
+      else if (problem.code === "customer-required") askCustomer(path, values, problem.faults);
+      else if (problem.code === "link-invalid") askPassword(t(`link.${link.kind}.invalid`));
+      else throw problem;
+    }
+  }
+
+  function askPassword(why = "") {
+    link = null;
+    show(
+      t("sign-in"),
+      why && h("div", { role: "alert" }, statusNote("attn", why)),
+      form(
+        (values) => attempt("/v1/auth/login", values),
+        textField(t("email"), "email", { inputmode: "email", autocomplete: "username" }),
+        passwordField(t("password"), "password", "current"),
+        submitButton(t("sign-in")),
+      ),
+      h("details", {}, h("summary", {}, t("sign-in.forgot")), h("p", {}, t("sign-in.forgot.say"))),
+    );
+  }
+
+  function askCode(path, values, isRecovery) {
+    const codeField = isRecovery ? textField(t("recovery-code"), "code", {}, t("recovery-code.say")) : appCodeField();
+    show(
+      t("sign-in.code"),
+      form(({ code }) => attempt(path, { ...values, code }), codeField, submitButton(t("sign-in"))),
+      button(t(isRecovery ? "sign-in.use-app" : "sign-in.use-recovery"), () => askCode(path, values, !isRecovery), "quiet"),
+      backButton(),
+    );
+  }
+
+  function askCustomer(path, values, faults) {
+    const options = faults.map(({ detail }) => ({ value: detail, title: detail }));
+    const choose = ({ customer }) => attempt(path, { ...values, customer });
+    show(t("sign-in"), form(choose, choices(t("sign-in.customer"), "customer", options), submitButton(t("continue"))), backButton());
+  }
+
+  function askNewPassword({ secret }) {
+    function accept(values) {
+      checkRepetition(values);
+      return attempt("/v1/auth/link", { secret, password: values.new }).catch((problem) => {
+        throw problem.code === "password-weak" ? fieldProblem("new", problem.message) : problem;
+      });
+    }
+    show(t("invitation"), h("p", {}, t("invitation.say")), form(accept, newPasswordFields(), submitButton(t("invitation.do"))));
+  }
+
+  function useLink({ secret }) {
+    const useForm = form(() => attempt("/v1/auth/link", { secret }), submitButton(t("continue")));
+    show(t("sign-in"), useForm);
+    queueMicrotask(() => useForm.requestSubmit());
+  }
+
+  if (!link) askPassword(notice);
+  else if (link.kind === "invitation") askNewPassword(link);
+  else useLink(link);
+  return element;
+}
+
+/** The page for a user who has to set up a second factor first. `enter()` is called afterwards. */
+export function requiredFactorPage(enter) {
+  const { element, show } = entrance();
+  const leave = button(t("sign-out"), () => signOut().catch(showProblem), "quiet");
+  show(t("factor.set-up.title"), h("p", {}, t("factor.required")), secondFactorSteps(() => enter()), leave);
+  return element;
+}

@@ -54,7 +54,7 @@ export const fieldProblem = (name, detail) => ({ message: detail, faults: [{ poi
 
 function validityText({ validity, type }) {
   if (validity.valueMissing) return t(type === "radio" ? "invalid.choose" : "invalid.missing");
-  return t(validity.typeMismatch ? "invalid.email" : "invalid.form");
+  return t("invalid.form");
 }
 
 function markFault(control, text) {

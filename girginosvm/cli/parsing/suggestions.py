@@ -21,14 +21,11 @@ _PLANNED_COMMANDS: Final = (
     "module audit",
     "dcim site list",
     "dcim rack add",
-    "customer list",
-    "customer create",
-    "project list",
     "quota set",
 )
 # What this release cannot do, how users of other platforms ask for it, and what is possible instead.
 _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
-    ("pausing a VM", ("pause", "suspend", "resume", "hibernate"), "shut it down: {prog} vm stop VM"),
+    ("pausing a VM", ("pause", "resume", "hibernate"), "shut it down: {prog} vm stop VM"),
 )
 # Names that other platforms use, and that `aliases` does not accept: for whole commands, for their last word, and for
 # resources.

@@ -4,7 +4,7 @@ from typing import Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.customer import commands, queries, records, schema
+from girginosvm.features.customer import commands, project_commands, queries, records, schema
 
 MANIFEST: Final = Feature(
     name="customer",
@@ -18,6 +18,9 @@ MANIFEST: Final = Feature(
         commands.RemoveCustomer,
         queries.ListProjects,
         queries.ShowProject,
+        project_commands.CreateProject,
+        project_commands.ChangeProject,
+        project_commands.RemoveProject,
     ),
     schema=schema.CHANGES,
     holdings=(Holding("project", customer=Delete()),),
@@ -25,5 +28,10 @@ MANIFEST: Final = Feature(
         "customer.created": "customer {name} was created with project {project}",
         "customer.changed": "customer {name} was changed: {fields}",
         "customer.removed": "customer {name} was deleted",
+        "project.created": "project {name} was created",
+        "project.changed": "the notes of project {name} were changed",
+        "project.handed-over": "project {name} now belongs to customer {customer}",
+        "project.handed-over.none": "project {name} now belongs to no customer",
+        "project.removed": "project {name} was deleted",
     },
 )

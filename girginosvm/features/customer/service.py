@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import Final
 
 from girginosvm.core.errors import NotFound
@@ -50,6 +51,15 @@ def ensure_project(tx: Tx, name: str) -> None:
     """Create a project without a customer, unless there is one of this name. An empty name means no project."""
     if name and not tx.one("SELECT 1 FROM project WHERE name = ?", (name,)):
         insert_project(tx, name)
+
+
+def project_for_stranger(db: Database, name: str) -> str:
+    """Return the project for an object from elsewhere, whose project only has the same name as one of this cluster.
+
+    That is the name itself, unless a customer would get the object that way.
+    """
+    names = itertools.chain([name], (f"imported{n or ''}-{name}"[:63] for n in itertools.count()))
+    return next(candidate for candidate in names if customer_of_project(db, candidate) is None)
 
 
 def insert_project(tx: Tx, name: str, *, customer: str | None = None, notes: str = "") -> str:

@@ -4,6 +4,8 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from girginosvm.features.vm.external_ids import require_free_external_id
+from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
@@ -34,7 +36,7 @@ from girginosvm.features.vm_plan.service import Plan, get_plan
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-_LABELS: Final = frozenset({"name", "tags", "notes", "external_id"})
+_LABELS: Final = frozenset({"name", "tags", "notes", "external_id", "project"})
 _LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
 
 
@@ -125,6 +127,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     ] = None
     machine_type: Annotated[
         processors.QemuName | None, field("Version of the virtual board: latest, or one of `node cpu`.", since=2)
+    ] = None
+    project: Annotated[
+        Annotated[str, msgspec.Meta(min_length=1, max_length=63)] | None,
+        field("Project to move the VM to. It then belongs to the customer of that project.", since=2),
     ] = None
 
     def changes(self) -> list[str]:
@@ -233,11 +239,15 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         return settings != before
 
     def _set_labels(self, tx: Tx, row: Vm) -> None:
+        if self.external_id and self.external_id != row.external_id:
+            require_free_external_id(tx, self.external_id)
+        project = row.project if self.project is None else check_project_change(tx, row, self.project, self.name)
         if self.name not in (None, row.name):
-            check_name_free(tx, row.project, self.name or "")
+            check_name_free(tx, project, self.name or "")
             replicas.rename(tx, self.vm, self.name)
         tags = None if self.tags is None else msgspec.json.encode(self.tags).decode()
         labels = {"name": self.name, "tags": tags, "notes": self.notes, "external_id": self.external_id}
+        labels["project"] = None if project == row.project else project
         rows.update_vm(tx, self.vm, **{name: value for name, value in labels.items() if value is not None})
 
     def _options(self, tx: Tx, row: Vm, plan: Plan | None) -> VmOptions:

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from girginosvm.features.customer.queries import ListCustomers, ListProjects
 from girginosvm.core.action import ListQuery, StreamedQuery, action
 from girginosvm.features.inventory.responses import Inventory, InventoryAddress, InventoryDisk, InventoryMember
 from girginosvm.features.network.queries import ListNetworks
@@ -55,6 +56,8 @@ class ShowInventory(StreamedQuery, frozen=True, kw_only=True):
             "nodes": _pages(reader, ListNodes),
             "pools": _pages(reader, ListPools),
             "networks": _pages(reader, ListNetworks),
+            "customers": _pages(reader, ListCustomers),
+            "projects": _pages(reader, ListProjects),
             "vms": _pages(reader, ListVms),
             "disks": _disks(reader),
             "retained_disks": _pages(reader, ListDisks),

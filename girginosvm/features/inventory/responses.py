@@ -2,6 +2,7 @@
 
 import msgspec
 
+from girginosvm.features.customer.responses import CustomerInfo, ProjectInfo
 from girginosvm.features.network.responses import Network
 from girginosvm.features.node.responses import Node
 from girginosvm.features.storage.responses import Pool, RetainedDisk
@@ -58,6 +59,8 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     nodes: list[Node]
     pools: list[Pool]
     networks: list[Network]
+    customers: list[CustomerInfo]
+    projects: list[ProjectInfo]
     vms: list[Vm]
     disks: list[InventoryDisk]
     retained_disks: list[RetainedDisk]

@@ -6,6 +6,8 @@ from typing import Annotated
 
 import msgspec
 
+from girginosvm.features.customer.records import find_project
+from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
@@ -99,6 +101,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
     returns: Annotated[
         arrival.Return | None, field("The VM on its host, if that is from before a restore of the center.", since=3)
     ] = None
+    project_id: Annotated[str, field("ID of its project on the node.", max_length=36, since=3)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -111,7 +114,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
         # A deletion that was waiting at the time of a backup may have been taken back since.
         if not self.deleted and find_expected(tx, self.id) is None:
             self._check_not_deleted(tx)
-        check_name_unused(tx, self.project, self.name)
+        check_name_unused(tx, self._project(tx), self.name)
         expected.end_reservations(tx, self.id)
         self._insert_vm(tx)
         self._insert_disks(tx)
@@ -134,12 +137,17 @@ class JoinVm(Command, frozen=True, kw_only=True):
         """Whether the VM stays off for now, since another host may have it, too."""
         return self.returns is not None and not self.returns.has_guest
 
+    def _project(self, tx: Tx) -> str:
+        """Return the VM's project here. A customer gets the VM only if it comes from that very project."""
+        known = find_project(tx, self.project_id)
+        return known.name if known else project_for_stranger(tx, self.project)
+
     def _insert_vm(self, tx: Tx) -> None:
         insert_vm(
             tx,
             self.id,
             name=self.name,
-            project=self.project,
+            project=self._project(tx),
             node=self.node,
             generation=self.generation,
             power="off" if self._is_held else self.power,

@@ -70,6 +70,7 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         id=vm.id,
         name=vm.name,
         project=vm.project,
+        project_id=reader.value("SELECT id FROM project WHERE name = ?", (vm.project,)) or "",
         generation=vm.generation,
         power=vm.power,
         adopted=vm.adopted,

@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
@@ -131,6 +132,8 @@ class AddNetwork(Command, frozen=True, kw_only=True):
         """Create the network as the newest version does. Other commands call this, since their versions differ."""
         network = define_network(self)
         check_project(tx, self.project)
+        if tx.actor.is_node:  # a node that joins brings it along
+            network = msgspec.structs.replace(network, project=project_for_stranger(tx, self.project))
         creation.require_free_names(tx, network)
         require_no_overlap(tx, network)
         columns = msgspec.structs.asdict(network) | {"number": creation.free_number(tx)}

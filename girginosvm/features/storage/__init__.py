@@ -2,18 +2,19 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Block, Call, Delete, Holding
+from girginosvm.core.holdings import Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.storage import acceptance, commands, queries, responses, schema
+from girginosvm.features.storage import acceptance, commands, expiry, queries, responses, schema
 
 _RETAINED_DISKS_HINT: Final = phrase("girginosvm storage disk list shows them; storage disk delete deletes one")
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.storage.expiry_reconciler import DiskExpiryReconciler
     from girginosvm.features.storage.reconciler import StorageReconciler  # only the agent needs it
 
-    return (StorageReconciler(context),)
+    return (StorageReconciler(context), DiskExpiryReconciler(context))
 
 
 MANIFEST: Final = Feature(
@@ -26,6 +27,7 @@ MANIFEST: Final = Feature(
         commands.ForgetDisk,
         commands.DeleteDisk,
         commands.ReportDisk,
+        expiry.ExpireDisks,
         commands.ImportDisk,
         commands.AddPool,
         commands.RemovePool,
@@ -36,6 +38,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
+        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete()),
         Holding("pool_found", node=Delete(), pool=Delete()),
         Holding("pool_acceptance", node=Delete(), pool=Call(acceptance.cancel_acceptance, level=3)),
         Holding("pool_load", node=Delete(), pool=Delete(level=3)),
@@ -63,6 +66,7 @@ MANIFEST: Final = Feature(
         "pool.added": "storage pool {name} was created at {path}",
         "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
         "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",
+        "disk.expired": "the time for keeping the retained disk {path} is over",
         "disk.deleted": "{path}, retained from VM {name}, was deleted",
     },
 )

@@ -27,6 +27,7 @@ class RetainedDisk(Record, frozen=True, kw_only=True, rename={"retained_at_ms": 
     retained_at_ms: int
     deleting: bool = False
     project: str = ""  # empty if it is not known
+    purge_at_ms: int = 0  # when it is deleted; 0: never
 
 
 def find_pool(db: Database, pool: str) -> Pool | None:

@@ -111,4 +111,17 @@ CREATE INDEX disk_kept_project ON disk_kept (project);
 """,
         level=3,
     ),
+    # vm_deletion has the VMs whose deletion was requested. ``purge_at_ms`` is 0 for disks that stay.
+    SchemaChange(
+        10,
+        """
+ALTER TABLE disk_kept ADD COLUMN purge_at_ms INTEGER NOT NULL DEFAULT 0;
+CREATE INDEX disk_kept_expiring ON disk_kept (node, purge_at_ms) WHERE purge_at_ms > 0;
+CREATE TABLE vm_deletion (
+  vm TEXT PRIMARY KEY, project TEXT NOT NULL, at_ms INTEGER NOT NULL, purge_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
+""",
+        level=3,
+    ),
 )

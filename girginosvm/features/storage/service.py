@@ -2,6 +2,7 @@
 
 import msgspec
 
+from girginosvm.features.storage.expiry import inherit_from_vm
 from girginosvm.core.errors import NotFound
 from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.phrases import phrase
@@ -138,7 +139,7 @@ def insert_retained_disk(
 ) -> None:
     """List a disk that no VM has any more. ``image`` is the one that it needs as a linked clone, or empty.
 
-    The disk stays in the project of ``vm``. It has none if that VM is no longer in the cluster.
+    The disk stays in the project of ``vm``.
     """
     disk = tx.new_id()
     tx.insert(
@@ -153,11 +154,4 @@ def insert_retained_disk(
         vm_name=vm_name,
         at_ms=tx.log_time_ms,
     )
-    _inherit_project(tx, disk, vm)
-
-
-@since(level=3)
-def _inherit_project(tx: Tx, disk: str, vm: str) -> None:
-    tx.execute(
-        "UPDATE disk_kept SET project = ifnull((SELECT project FROM vm WHERE id = ?), '') WHERE id = ?", (vm, disk)
-    )
+    inherit_from_vm(tx, disk, vm)

@@ -16,8 +16,6 @@ from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.suspensions import find_suspension, is_suspended
 from girginosvm.state.tx import Tx
 
-_Why = Annotated[str, field("The reason, such as an unpaid invoice. Tenants can read it.", max_length=500)]
-
 
 class SuspensionChanged(msgspec.Struct, frozen=True, omit_defaults=True):
     """``suspended``: whether the VM is suspended now, by itself or through its customer. ``operation`` is empty if the
@@ -41,18 +39,17 @@ class SuspensionChanged(msgspec.Struct, frozen=True, omit_defaults=True):
 )
 class SuspendVm(Command, frozen=True, kw_only=True):
     """This is no pause: the guest is shut down, by force after two minutes. No user, tenant, schedule or failover
-    starts it until `vm unsuspend`. Its disks, addresses and backups stay."""
+    starts it until `vm unsuspend`. Its disks, addresses and backups stay. Its tenants can read the reason (`--why`)."""
 
     vm: VmRef
-    reason: _Why = ""
 
     def apply(self, tx: Tx) -> SuspensionChanged:
-        row, reason, operation = get_vm(tx, self.vm), self.reason or tx.reason, ""
+        row, reason, operation = get_vm(tx, self.vm), tx.reason, ""
         if is_suspended(tx, row.id):
             tx.execute("UPDATE vm_suspension SET is_own = 1, reason = ? WHERE vm = ?", (reason, row.id))
         else:
             operation = enforcement.begin(tx, row, is_own=True, reason=reason)
-        tx.event("vm.suspended", "vm", row.id, event_text("vm.suspended", name=row.name), why=reason)
+        tx.event("vm.suspended", "vm", row.id, event_text("vm.suspended", name=row.name))
         return SuspensionChanged(row.id, True, operation)
 
 
@@ -93,15 +90,14 @@ class UnsuspendVm(Command, frozen=True, kw_only=True):
     examples=('girginosvm customer suspend acme --why "invoice 1042 is overdue"',),
 )
 class SuspendCustomer(Command, frozen=True, kw_only=True):
-    """Each of its VMs is suspended as by `vm suspend`, also one that it gets later. Its tenants can only read."""
+    """Each of its VMs is suspended as by `vm suspend`, also one that it gets later. Its tenants can only read, also the reason (`--why`)."""
 
     customer: CustomerRef
-    reason: _Why = ""
 
     def apply(self, tx: Tx) -> CustomerInfo:
-        row, reason = get_customer(tx, self.customer), self.reason or tx.reason
+        row, reason = get_customer(tx, self.customer), tx.reason
         set_suspension(tx, row.id, at_ms=row.suspended_at_ms or tx.log_time_ms, reason=reason)
-        tx.event("customer.suspended", "customer", row.id, event_text("customer.suspended", name=row.name), why=reason)
+        tx.event("customer.suspended", "customer", row.id, event_text("customer.suspended", name=row.name))
         return describe_customer(tx, get_customer(tx, row.id))
 
 

@@ -2,8 +2,10 @@
 
 from typing import Annotated, Literal
 
+from girginosvm.features.storage import expiry
+from girginosvm.features.vm.external_ids import require_free_external_id
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, InUse, SafetyCheckFailed
+from girginosvm.core.errors import Conflict, InUse, Invalid, SafetyCheckFailed, field_error
 from girginosvm.core.fields import Name, NameOrId, VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.core.parsing.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
@@ -208,6 +210,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         check_project(tx, self.project)
+        require_free_external_id(tx, self.external_id)
         check_name_free(tx, self.project, self.name)
         image = images.get_ready_image(tx, self.image)
         is_iso, hardware = image.is_iso, new_hardware(tx, self, image)
@@ -285,8 +288,8 @@ class CreateVm(Command, frozen=True, kw_only=True):
     response=OperationStarted,
     status=202,
     destructive=True,
-    levels=(1, 2),
-    examples=("girginosvm vm delete web01 --purge",),
+    levels=(1, 2, 3),
+    examples=("girginosvm vm delete web01 --purge", "girginosvm vm delete web01 --force --purge-after 7d"),
 )
 class DestroyVm(Command, frozen=True, kw_only=True):
     """A running VM has to be stopped first, unless you use `--force`. Disks that are kept still use space in their
@@ -296,6 +299,15 @@ class DestroyVm(Command, frozen=True, kw_only=True):
     vm: VmRef
     purge: Annotated[bool, field("Also delete the disks, with all data on them.")] = False
     force: Annotated[bool, field("Delete a running VM, too. It is powered off first.")] = False
+    purge_after: Annotated[
+        str, field("Keep the disks for this long, such as 7d, and delete them then.", max_length=32, since=3)
+    ] = ""
+
+    def validate(self) -> None:
+        if self.purge_after and self.purge:
+            detail = phrase("--purge deletes the disks now, and --purge-after later; use one of them")
+            raise Invalid("body-invalid", detail, errors=(field_error("/purge_after", detail),))
+        expiry.parse_delay_ms(self.purge_after)
 
     def apply(self, tx: Tx) -> OperationStarted:
         if self.force:
@@ -337,7 +349,7 @@ class DestroyVm(Command, frozen=True, kw_only=True):
         if not self.purge:
             require_complete_disks(tx, row)
         unmanaged_disk = tx.one("SELECT path FROM vm_disk WHERE vm = ? AND pool = '' ORDER BY n LIMIT 1", (self.vm,))
-        if self.purge and unmanaged_disk is not None:
+        if (self.purge or self.purge_after) and unmanaged_disk is not None:
             raise SafetyCheckFailed(
                 "disk-outside-pools",
                 phrase(
@@ -350,5 +362,6 @@ class DestroyVm(Command, frozen=True, kw_only=True):
         result = request_change(
             tx, row, "vm.destroy", power="off", stop_mode="force", stop_by_ms=tx.log_time_ms, doomed=deletion
         )
+        expiry.record_deletion(tx, row.id, row.project, expiry.parse_delay_ms(self.purge_after))
         tx.event("vm.destroying", "vm", self.vm, event_text(f"vm.destroying.{deletion}", name=row.name))
         return result

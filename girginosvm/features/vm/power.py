@@ -2,6 +2,7 @@
 
 from typing import Annotated
 
+from girginosvm.features.vm.suspensions import require_not_suspended
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
@@ -31,6 +32,7 @@ class StartVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_kept_vm(tx, self.vm)
+        require_not_suspended(tx, row)
         require_no_other_guest(tx, row.id, row.node)
         result = request_change(tx, row, "vm.start", power="on", stop_mode="", stop_by_ms=0, doomed="")
         if result.waits_for:

@@ -4,6 +4,10 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from girginosvm.features.vm.suspensions import describe_suspension
+from girginosvm.features.vm.external_ids import find_by_external_id
+from girginosvm.features.customer.service import OF_CUSTOMER
+from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
 from girginosvm.core.fields import VmRef, field
@@ -57,12 +61,14 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS 
   vm.generation, ifnull(found.problem_code, '') AS problem_code,
   ifnull(found.problem, '') AS problem, vm.created_at_ms,
   ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '') AS plan,
-  EXISTS (SELECT 1 FROM vm_restart WHERE vm_restart.vm = vm.id) AS restart_needed"""
+  EXISTS (SELECT 1 FROM vm_restart WHERE vm_restart.vm = vm.id) AS restart_needed,
+  ifnull((SELECT c.name FROM project p JOIN customer c ON c.id = p.customer WHERE p.name = vm.project), '') AS customer,
+  EXISTS (SELECT 1 FROM vm_suspension s WHERE s.vm = vm.id) AS suspended"""
 _MANAGED: Final = f"""SELECT {_COLUMNS} FROM vm
   LEFT JOIN vm_found found ON found.vm = vm.id LEFT JOIN node ON node.id = vm.node"""
 _UNMANAGED: Final = """SELECT f.id, f.created_index, f.name, '' , 'foreign', f.state, '', node.name, f.node, f.vcpu,
   f.memory_bytes, 0, '', '', '', '', '', '', f.firmware, '', 0,
-  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL, '', 0
+  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL, '', 0, '', 0
   FROM vm_foreign f LEFT JOIN node ON node.id = f.node WHERE NOT EXISTS (SELECT 1 FROM vm WHERE vm.id = f.id)"""
 COLUMNS: Final = {
     name: name
@@ -70,6 +76,8 @@ COLUMNS: Final = {
         "id",
         "name",
         "project",
+        "customer",
+        "suspended",
         "state",
         "desired",
         "vcpu",
@@ -136,6 +144,8 @@ class _ListedVm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed",
     problem: str
     created_at_ms: int | None
     restart_needed: bool
+    customer: str
+    suspended: bool
 
 
 class _NamedDisk(records.Disk, frozen=True, kw_only=True):
@@ -196,6 +206,8 @@ def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, A
         "id": row.id,
         "name": row.name,
         "project": row.project,
+        "customer": row.customer,
+        "suspended": row.suspended,
         "state": row.state,
         "state_reason": row.reason,
         "desired": row.desired,
@@ -254,10 +266,12 @@ def _request(row: _ListedVm) -> Any:
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Find a VM by id, by ``project/name`` or by name. Raises Conflict ``vm-ambiguous`` when several projects have that
-    name, because the wrong VM could be deleted."""
+    """Find a VM by id, ``project/name``, name or ``external:ID``. Raises Conflict ``vm-ambiguous`` when several VMs
+    fit, because the wrong VM could be deleted."""
     if reader.one("SELECT 1 FROM vm WHERE id = ?", (text,)):
         return text
+    if text.startswith("external:"):
+        return find_by_external_id(reader, text.removeprefix("external:"))
     project, slash, name = text.rpartition("/")
     where = "project = ? AND name = ?" if slash else "name = ?"
     sql = f"SELECT id, project FROM vm WHERE {where} ORDER BY project, id LIMIT 10"
@@ -293,9 +307,14 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
     """`--foreign` also shows unmanaged VMs: libvirt VMs on the nodes that girginosvm does not manage."""
 
     foreign: Annotated[bool, field("Include unmanaged VMs.")] = False
+    customer: Annotated[str, field("Only the VMs of this customer.", resource="customer", max_length=127)] = ""
 
     def fetch(self, reader: Reader) -> Vms:
         sql = f"{_MANAGED} UNION ALL {_UNMANAGED}" if self.foreign else _MANAGED
+        if self.customer:
+            sql = f"{_MANAGED} WHERE vm.{OF_CUSTOMER}"
+        elif reader.role is Role.BILLING:
+            sql = f"{_MANAGED} WHERE vm.project IN (SELECT name FROM project WHERE customer IS NOT NULL)"
         overlay = _overlay(reader)
         rows, cursor = fetch_page(
             reader,
@@ -305,7 +324,7 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
             indexed_fields=INDEXED,
             word_list_fields=SEVERAL,
             numbered_fields=frozenset({"addresses"}),
-            sql_params=(_json_list(overlay.stale_nodes),),
+            sql_params=(_json_list(overlay.stale_nodes), *filter(None, [self.customer])),
         )
         items = [Vm(**_vm_fields(reader, to_record(_ListedVm, row), overlay)) for row in rows]
         return Vms(items, cursor, reader.applied_index)
@@ -322,6 +341,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
         ("vm_nic", "vm"),
         ("placement", "vm"),
         ("operation", "subject_id"),
+        ("vm_suspension", "vm"),
     )
     vm: VmRef
 
@@ -352,6 +372,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             notes=details.notes,
             anti_affinity=details.anti_affinity,
             anti_affinity_soft=details.anti_affinity_soft,
+            suspension=describe_suspension(reader, self.vm),
             placement=_placement(reader, self.vm),
             operations=recent_operations(reader, self.vm),
         )

@@ -58,6 +58,8 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     name: str
     project: str
+    customer: str = ""
+    suspended: bool = False
     state: str
     state_reason: str
     desired: str
@@ -106,6 +108,16 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     reasons: list[PlacementReason]
 
 
+class SuspensionInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """Why a VM is kept off. ``scope``: `vm`, or `customer` if only that is suspended. ``resumes``: the VM is started
+    when the suspension ends."""
+
+    scope: Literal["vm", "customer"]
+    reason: str
+    since: str
+    resumes: bool
+
+
 class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks, network interfaces, placement and latest operations. ``pinning``: its dedicated cores.
     ``cpu_model`` and ``machine_type``: what it gets at its next start; empty until its node has reported them.
@@ -127,6 +139,7 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     notes: str
     anti_affinity: str
     anti_affinity_soft: bool
+    suspension: SuspensionInfo | None = None
     placement: Placement | None
     operations: list[Operation]
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from girginosvm.features.vm.responses import SuspensionInfo
+from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.customer.service import customer_of_vm
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.records import Vm
@@ -26,6 +29,20 @@ def find_suspension(db: Database, vm: str) -> Suspension | None:
 def is_suspended(db: Database, vm: str) -> bool:
     """Return whether a VM or its customer is suspended."""
     return find_suspension(db, vm) is not None
+
+
+def describe_suspension(db: Database, vm: str) -> SuspensionInfo | None:
+    """Return the suspension of a VM as the API shows it, or None."""
+    row = find_suspension(db, vm)
+    if row is None:
+        return None
+    customer = None if row.is_own else customer_of_vm(db, vm)
+    return SuspensionInfo(
+        scope="customer" if customer else "vm",
+        reason=customer.suspension_reason if customer else row.reason,
+        since=rfc3339(row.at_ms),
+        resumes=row.resumes,
+    )
 
 
 def require_not_suspended(db: Database, vm: Vm) -> None:

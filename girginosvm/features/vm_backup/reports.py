@@ -9,6 +9,8 @@ from typing import Annotated, Final
 
 import msgspec
 
+from girginosvm.features.customer.records import project_named
+from girginosvm.features.customer.service import ensure_project, project_for_stranger
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import PreconditionFailed, Problem
 from girginosvm.core.fields import field
@@ -63,6 +65,19 @@ class CompleteBackup(msgspec.Struct, frozen=True, kw_only=True):
     frozen_ms: int = 0
 
 
+def _owning_project(tx: Tx, backup: CompleteBackup) -> str:
+    """Return the project that gets a backup. A scan may find one of another cluster, or of an earlier project with the
+    same name; no customer gets those."""
+    spec, project = backup.spec, project_named(tx, backup.spec.project)
+    has_vm = tx.one("SELECT 1 FROM vm WHERE id = ? AND project = ?", (spec.id, spec.project))
+    is_own = tx.one("SELECT 1 FROM cluster WHERE id = ?", (backup.cluster,))
+    if has_vm or (is_own and project and project.created_at_ms <= backup.taken_at_ms):
+        return spec.project
+    name = project_for_stranger(tx, spec.project)
+    ensure_project(tx, name)
+    return name
+
+
 def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
     """Add a backup to the list. ``columns`` has at least destination, node and policy."""
     spec = backup.spec
@@ -72,7 +87,7 @@ def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
         created_index=tx.index,
         vm=spec.id,
         vm_name=spec.name,
-        project=spec.project,
+        project=_owning_project(tx, backup),
         size_bytes=sum(disk.size_bytes for disk in spec.disks),
         **columns,
     )

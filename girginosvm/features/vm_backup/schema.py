@@ -85,4 +85,16 @@ END;
     ),
     SchemaChange(4, "CREATE INDEX vm_backup_damaged ON vm_backup (vm) WHERE damage <> '';", level=3),
     SchemaChange(5, "CREATE INDEX vm_backup_project ON vm_backup (project);", level=3),
+    # Backups follow their VM to another project, unless it leaves a customer: they have that customer's data.
+    SchemaChange(
+        6,
+        """
+CREATE TRIGGER backup_vm_changed_project AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
+  UPDATE vm_backup SET project = new.project WHERE vm = new.id AND project = old.project
+    AND NOT EXISTS (SELECT 1 FROM project p WHERE p.name = old.project AND p.customer IS NOT NULL
+      AND p.customer IS NOT (SELECT customer FROM project WHERE name = new.project));
+END;
+""",
+        level=3,
+    ),
 )

@@ -65,7 +65,7 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     spec = backup.spec
     require_uefi(spec.firmware, spec.options)
     returns = _returns(db, spec, request)
-    spec = replace(spec, name=request.name or spec.name)
+    spec = replace(spec, name=request.name or spec.name, project=backup.project)
     _require_free_name(db, spec, returns=returns)
     if not returns:
         spec = replace(spec, external_id="", anti_affinity="", anti_affinity_soft=False, schedules=(), guest_probe="")

@@ -1,0 +1,31 @@
+"""Finds a VM by its ID in another system, such as billing, and keeps that ID unique."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+_SQL: Final = """SELECT id, project || '/' || name AS name FROM vm WHERE external_id = ? AND external_id <> ''
+ORDER BY id LIMIT 10"""
+
+
+def find_by_external_id(reader: Reader, external_id: str) -> str | None:
+    """Return the ID of the VM. Raises Conflict ``vm-ambiguous`` for several, which releases before 0.3.0 allowed."""
+    names = reader.mapping(_SQL, (external_id,))
+    if len(names) > 1:
+        detail = phrase("several VMs have the external ID {id}: {names}", id=external_id, names=", ".join(names.values()))
+        raise Conflict("vm-ambiguous", detail)
+    return next(iter(names), None)
+
+
+@since(level=3)
+def require_free_external_id(tx: Tx, external_id: str) -> None:
+    """Raise Conflict ``external-id-taken`` if a VM has this external ID, so that a repeated order creates no second."""
+    if other := tx.one(_SQL, (external_id,)):
+        detail = phrase("VM {name} already has the external ID {id}", name=other["name"], id=external_id)
+        raise Conflict("external-id-taken", detail)

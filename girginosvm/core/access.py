@@ -21,6 +21,7 @@ class Role(StrEnum):
     ADMIN = "admin"
     OPERATOR = "operator"
     VIEWER = "viewer"
+    BILLING = "billing"  # only for API tokens
 
 
 # The kind of actor of a customer's user (``core.tenants``).
@@ -54,6 +55,24 @@ class Actor(msgspec.Struct, frozen=True):
 _REPORT_VERB: Final = "report"
 # Whether only administrators have a permission, for each permission of a registered action.
 _ADMIN_ONLY: Final[dict[str, bool]] = {}
+# All that a billing system may do, so that a new permission is refused until it is added here. For VMs, operations and
+# projects, ``features/customer/billing.py`` narrows it down further.
+_BILLING_PERMISSIONS: Final = frozenset(
+    f"{resource}.{verb}"
+    for resource, verbs in {
+        "customer": ("read", "create", "change", "suspend", "delete"),
+        "project": ("read", "create", "change", "delete"),
+        "quota": ("read", "change"),
+        "usage": ("read",),
+        "tenant": ("read", "create", "change", "delete", "sign-in"),
+        "vm": ("read", "create", "change", "power", "suspend", "delete"),
+        "operation": ("read",),
+        "image": ("read",),
+        "plan": ("read",),
+        "offer": ("read",),
+    }.items()
+    for verb in verbs
+)
 
 
 def register_permission(permission: str, *, admin_only: bool) -> None:
@@ -71,6 +90,8 @@ def is_allowed(role: Role, permission: str) -> bool:
         return False
     if role is Role.ADMIN or resource == "self":
         return True
+    if role is Role.BILLING:
+        return permission in _BILLING_PERMISSIONS
     return not _ADMIN_ONLY.get(permission, True) and (role is Role.OPERATOR or verb == "read")
 
 

@@ -107,6 +107,8 @@ def _as_viewer(caller: Caller, permission: str) -> Caller:
             hint=phrase("connect to another node, or run the command as root on this node"),
             retry_after_s=10,
         )
+    if caller.actor.role is Role.BILLING:  # a viewer reads more
+        return caller
     return msgspec.structs.replace(caller, actor=msgspec.structs.replace(caller.actor, role=Role.VIEWER))
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 
 from girginosvm.core import access, codec
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import SINGLETON_KEY, Command, Precondition, Query, Request, StreamedQuery
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.clock import Clock, RandomSource, new_request_id
@@ -34,6 +34,7 @@ from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
+from girginosvm.features.customer.billing import require_billing_scope
 from girginosvm.http.backend import Result
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.id_prefix import find_by_id_prefix, is_too_short_to_delete
@@ -192,7 +193,7 @@ class Executor:
 
         def fetch(reader: Reader) -> Result:
             reader.viewpoint, reader.role = viewpoint, actor.role
-            resolved = self._resolve_names(query, reader)
+            resolved = self._resolve_for(actor, query, reader)
             value = fetch_as_gzip(resolved, reader) if isinstance(resolved, StreamedQuery) else resolved.fetch(reader)
             return Result(value=value, index=reader.applied_index)
 
@@ -202,15 +203,15 @@ class Executor:
         if query.computes_long:
             return await self._readers.read(fetch)
         # The result depends on the query, the database, the viewpoint and the role only. Large pages would take too
-        # much memory.
-        cacheable = getattr(query, "limit", 0) <= _MAX_CACHED_ROWS
+        # much memory, and what a billing system may read depends on its name.
+        cacheable = getattr(query, "limit", 0) <= _MAX_CACHED_ROWS and actor.role is not Role.BILLING
         cache_key = (type(query), query, viewpoint, actor.role) if cacheable else None
         return await self._readers.read_inline(fetch, cache_key=cache_key)
 
     async def authorize_and_resolve(self, request: Request, actor: Actor) -> Any:
         """Authorize a request that the agent answers itself, and return it with ids in place of names."""
         access.authorize(actor, type(request).action.permission)
-        return await self._readers.read_inline(lambda reader: self._resolve_names(request, reader))
+        return await self._readers.read_inline(lambda reader: self._resolve_for(actor, request, reader))
 
     async def _prepare_and_propose(
         self,
@@ -231,7 +232,7 @@ class Executor:
                 return recorded
             reader.viewpoint = viewpoint
             rows = (*self._check_precondition(precondition, reader), *sender.authorizing_rows(reader))
-            return _PreparedCommand(self._resolve_names(command, reader), reader.log_time_ms, reader.level, rows)
+            return _PreparedCommand(self._resolve_for(actor, command, reader), reader.log_time_ms, reader.level, rows)
 
         try:
             prepared = await self._readers.read_inline(prepare)
@@ -337,6 +338,12 @@ class Executor:
         path_fields = type(query).action.path_fields
         row_key = getattr(query, path_fields[0]) if path_fields else SINGLETON_KEY
         return tuple(reader.row_version(table, column, row_key) for table, column in query.etag_rows)
+
+    def _resolve_for(self, actor: Actor, request: Any, reader: Reader) -> Any:
+        """Return the request with IDs in place of names, if the actor may use these objects."""
+        resolved = self._resolve_names(request, reader)
+        require_billing_scope(reader, resolved, actor)
+        return resolved
 
     def _resolve_names(self, request: Any, reader: Reader) -> Any:
         changes: dict[str, str | tuple[str, ...]] = {}

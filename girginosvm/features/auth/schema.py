@@ -44,4 +44,21 @@ CREATE TABLE sign_in_source (
 """,
         level=2,
     ),
+    # API tokens can have the role billing.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE token_before AS SELECT * FROM token;
+DROP TABLE token;
+CREATE TABLE token (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'billing')), token_hash TEXT NOT NULL UNIQUE,
+  created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
+) STRICT, WITHOUT ROWID;
+CREATE INDEX token_order ON token (created_index, id);
+INSERT INTO token SELECT * FROM token_before ORDER BY id;
+DROP TABLE token_before;
+""",
+        level=3,
+    ),
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final, Literal
 
 from girginosvm.core.action import AgentRequest, Command, action
 from girginosvm.core.errors import Conflict, NotFound
@@ -10,7 +10,6 @@ from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import responses, token_ownership
-from girginosvm.features.auth.commands import RoleName
 from girginosvm.features.auth.records import (
     find_token,
     find_token_by_name,
@@ -19,6 +18,10 @@ from girginosvm.features.auth.sessions import Hash
 from girginosvm.state.tx import Tx
 
 Days = Annotated[int, field("Days until it expires; 0: never.", ge=0, le=3650)]
+TokenRole = Annotated[
+    Literal["admin", "operator", "viewer", "billing"],
+    field("viewer: read only; operator: also manage VMs; admin: everything; billing: only customers and their VMs."),
+]
 Answer = dict[str, Any]
 _DAY_MS: Final = 24 * 3600 * 1000
 
@@ -30,17 +33,20 @@ _DAY_MS: Final = 24 * 3600 * 1000
     audit="create token {name} as {role}",
     response=Answer,
     status=201,
-    levels=(1, 2),
+    levels=(1, 2, 3),
 )
 class RecordToken(Command, frozen=True, kw_only=True, rename={"reuse_existing": "again"}):
     """``again``: return the existing token of this name, even if it is revoked. Used for the token from the settings,
     at every start."""
 
     name: Name
-    role: RoleName
+    role: TokenRole
     token_hash: Hash
     days: Days = 0
     reuse_existing: Annotated[bool, field("Return an existing token of this name.")] = False
+
+    def needs_version(self) -> int:
+        return 3 if self.role == "billing" else 1
 
     def apply(self, tx: Tx) -> Answer:
         row = find_token_by_name(tx, self.name)
@@ -103,7 +109,7 @@ class RevokeToken(Command, frozen=True, kw_only=True):
     response=responses.NewToken,
     status=201,
     positionals=("name",),
-    examples=("girginosvm token create billing --role viewer --days 90",),
+    examples=("girginosvm token create monitoring --role viewer --days 90",),
 )
 class CreateToken(AgentRequest, frozen=True, kw_only=True):
     """For programs that use the API. The token is shown only once: store it safely. Choose the lowest role that the
@@ -112,5 +118,5 @@ class CreateToken(AgentRequest, frozen=True, kw_only=True):
     idempotent: ClassVar[bool] = True
 
     name: Name
-    role: RoleName = "operator"
+    role: TokenRole = "operator"
     days: Days = 0

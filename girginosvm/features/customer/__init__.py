@@ -4,7 +4,7 @@ from typing import Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.customer import commands, project_commands, queries, records, schema
+from girginosvm.features.customer import billing, commands, project_commands, queries, records, schema
 
 MANIFEST: Final = Feature(
     name="customer",
@@ -24,6 +24,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(Holding("project", customer=Delete()),),
+    before_command=billing.check_command,
     event_messages={
         "customer.created": "customer {name} was created with project {project}",
         "customer.changed": "customer {name} was changed: {fields}",

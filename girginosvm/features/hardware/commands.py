@@ -4,8 +4,6 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from girginosvm.features.vm.external_ids import require_free_external_id
-from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
@@ -15,6 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.disk_change.service import require_reachable_standby
 from girginosvm.features.hardware import legacy
 from girginosvm.features.hardware.plan_change import rebook
+from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.features.image import service as images
 from girginosvm.features.node import service as nodes
 from girginosvm.features.pinning.service import find_pinning
@@ -27,6 +26,7 @@ from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.desired_state import VmSize
+from girginosvm.features.vm.external_ids import require_free_external_id
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.requirements import missing_firmware, require_firmware, require_uefi

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.records import resolve_project
 from girginosvm.features.customer.service import DEFAULT_PROJECT, ensure_project, get_project
@@ -28,8 +28,8 @@ def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str
         (vm.id, project),
     )
     if network is not None:
-        raise Conflict(
-            "network-of-project",
+        raise Invalid(
+            "network-invalid",
             phrase(
                 "cannot move VM {name}: it has an interface in network {network}, which belongs to project {project}",
                 name=vm.name,

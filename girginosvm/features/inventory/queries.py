@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.features.customer.queries import ListCustomers, ListProjects
 from girginosvm.core.action import ListQuery, StreamedQuery, action
+from girginosvm.features.customer.queries import ListCustomers, ListProjects
 from girginosvm.features.inventory.responses import Inventory, InventoryAddress, InventoryDisk, InventoryMember
 from girginosvm.features.network.queries import ListNetworks
 from girginosvm.features.node.queries import ListNodes

@@ -6,8 +6,6 @@ from typing import Annotated
 
 import msgspec
 
-from girginosvm.features.customer.records import find_project
-from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
@@ -16,6 +14,8 @@ from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster_restore import arrival
+from girginosvm.features.customer.records import find_project
+from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.features.expected_vm import service as expected
 from girginosvm.features.expected_vm.records import find_expected
 from girginosvm.features.firewall import service as firewalls

@@ -4,12 +4,12 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.features.network import creation, legacy
 from girginosvm.features.network.definition import define_network, expand_ranges, invalid, with_single_addresses
 from girginosvm.features.network.overlaps import require_no_overlap

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from girginosvm.features.context import NodeContext
 from girginosvm.features.storage.expiry import ExpireDisks, next_expiry_ms
 from girginosvm.features.work_queue import WorkQueue

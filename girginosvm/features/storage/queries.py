@@ -179,8 +179,8 @@ class ListDisks(ListQuery, frozen=True, kw_only=True):
                 since=rfc3339(row.retained_at_ms),
                 state="deleting" if row.deleting else "retained",
                 problem=row.problem,
- project=row.project,
- purge_at=rfc3339(row.purge_at_ms) if row.purge_at_ms else None,
+                project=row.project,
+                purge_at=rfc3339(row.purge_at_ms) if row.purge_at_ms else None,
             )
             for row in rows
         ]

@@ -67,7 +67,7 @@ class AcceptancePreview(msgspec.Struct, frozen=True, kw_only=True):
 class RetainedDisk(msgspec.Struct, frozen=True, kw_only=True):
     """A disk that was kept when its VM was deleted. ``image``: the image that it is a linked clone of. ``node``: where
     its file is, at ``path``. ``state``: retained or deleting. ``problem``: that of its pool on that node, for which a
-    deletion may wait."""
+    deletion may wait. ``project``: empty if it is not known. ``purge_at``: when it is deleted by itself."""
 
     id: str
     path: str
@@ -79,6 +79,8 @@ class RetainedDisk(msgspec.Struct, frozen=True, kw_only=True):
     since: str
     state: str
     problem: str = ""
+    project: str = ""
+    purge_at: str | None = None
 
 
 class RetainedDisks(msgspec.Struct, frozen=True):

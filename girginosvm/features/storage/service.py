@@ -2,12 +2,12 @@
 
 import msgspec
 
-from girginosvm.features.storage.expiry import inherit_from_vm
 from girginosvm.core.errors import NotFound
 from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.placement_types import PoolSpace
 from girginosvm.features.storage import legacy
+from girginosvm.features.storage.expiry import inherit_from_vm
 from girginosvm.features.storage.records import (
     Pool,
     RetainedDisk,

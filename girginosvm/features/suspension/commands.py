@@ -1,11 +1,9 @@
 """Commands that suspend a VM or a customer, and end that. All of them can be repeated, as billing systems do."""
 
-from typing import Annotated
-
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.fields import VmRef, field
+from girginosvm.core.fields import VmRef
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.customer.fields import CustomerRef
 from girginosvm.features.customer.queries import describe_customer

@@ -2,8 +2,6 @@
 
 from typing import Annotated, Literal
 
-from girginosvm.features.storage import expiry
-from girginosvm.features.vm.external_ids import require_free_external_id
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, Invalid, SafetyCheckFailed, field_error
 from girginosvm.core.fields import Name, NameOrId, VmRef, field
@@ -20,8 +18,10 @@ from girginosvm.features.node.placement_types import PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
+from girginosvm.features.storage import expiry
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.external_ids import require_free_external_id
 from girginosvm.features.vm.new_hardware import (
     DEFAULT_MEMORY_MB,
     DEFAULT_VCPUS,

@@ -18,7 +18,9 @@ def find_by_external_id(reader: Reader, external_id: str) -> str | None:
     """Return the ID of the VM. Raises Conflict ``vm-ambiguous`` for several, which releases before 0.3.0 allowed."""
     names = reader.mapping(_SQL, (external_id,))
     if len(names) > 1:
-        detail = phrase("several VMs have the external ID {id}: {names}", id=external_id, names=", ".join(names.values()))
+        detail = phrase(
+            "several VMs have the external ID {id}: {names}", id=external_id, names=", ".join(names.values())
+        )
         raise Conflict("vm-ambiguous", detail)
     return next(iter(names), None)
 

@@ -2,7 +2,6 @@
 
 from typing import Annotated
 
-from girginosvm.features.vm.suspensions import require_not_suspended
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
@@ -10,6 +9,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.expected_vm.service import require_no_other_guest
 from girginosvm.features.vm.service import OperationStarted, get_kept_vm, get_vm, request_change, skip_reboots
+from girginosvm.features.vm.suspensions import require_not_suspended
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 

@@ -4,15 +4,13 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from girginosvm.features.vm.suspensions import describe_suspension
-from girginosvm.features.vm.external_ids import find_by_external_id
-from girginosvm.features.customer.service import OF_CUSTOMER
 from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.service import OF_CUSTOMER
 from girginosvm.features.image import service as images
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
@@ -23,9 +21,11 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import records
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, decode_running_guest
+from girginosvm.features.vm.external_ids import find_by_external_id
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm.suspensions import describe_suspension
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record, to_record
@@ -341,7 +341,6 @@ class ShowVm(Query, frozen=True, kw_only=True):
         ("vm_nic", "vm"),
         ("placement", "vm"),
         ("operation", "subject_id"),
-        ("vm_suspension", "vm"),
     )
     vm: VmRef
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from girginosvm.features.vm.responses import SuspensionInfo
-from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.customer.service import customer_of_vm
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.service import customer_of_vm
+from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm.responses import SuspensionInfo
 from girginosvm.state.records import Database, Record
 
 

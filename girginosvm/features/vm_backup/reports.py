@@ -9,8 +9,6 @@ from typing import Annotated, Final
 
 import msgspec
 
-from girginosvm.features.customer.records import project_named
-from girginosvm.features.customer.service import ensure_project, project_for_stranger
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import PreconditionFailed, Problem
 from girginosvm.core.fields import field
@@ -18,6 +16,8 @@ from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup_destination.records import get_destination
+from girginosvm.features.customer.records import project_named
+from girginosvm.features.customer.service import ensure_project, project_for_stranger
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.vm.records import find_observed

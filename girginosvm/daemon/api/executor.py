@@ -203,7 +203,7 @@ class Executor:
         if query.computes_long:
             return await self._readers.read(fetch)
         # The result depends on the query, the database, the viewpoint and the role only. Large pages would take too
-        # much memory, and what a billing system may read depends on its name.
+        # much memory, and what a billing system may read depends on its token.
         cacheable = getattr(query, "limit", 0) <= _MAX_CACHED_ROWS and actor.role is not Role.BILLING
         cache_key = (type(query), query, viewpoint, actor.role) if cacheable else None
         return await self._readers.read_inline(fetch, cache_key=cache_key)

@@ -39,7 +39,7 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
     if (vm := getattr(request, "vm", "")) and action.resource == "vm" and customer_of_vm(db, vm) is None:
         raise NotFound("vm-missing", phrase("the role billing sees only the VMs of customers"))
     operation = getattr(request, "operation", "")
-    if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor = ?", (operation, actor.name)):
+    if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor_id = ?", (operation, actor.id)):
         raise NotFound("operation-missing", phrase("the role billing sees only its own operations"))
     if (project := _changed_project(db, request)) is not None and customer_of_project(db, project) is None:
         raise Forbidden("permission-missing", phrase("the role billing can use only the projects of customers"))

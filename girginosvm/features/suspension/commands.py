@@ -88,7 +88,8 @@ class UnsuspendVm(Command, frozen=True, kw_only=True):
     examples=('girginosvm customer suspend acme --why "invoice 1042 is overdue"',),
 )
 class SuspendCustomer(Command, frozen=True, kw_only=True):
-    """Each of its VMs is suspended as by `vm suspend`, also one that it gets later. Its tenants can only read, also the reason (`--why`)."""
+    """Each of its VMs is suspended as by `vm suspend`, also one that it gets later.
+    Its tenants can only read, also the reason (`--why`)."""
 
     customer: CustomerRef
 

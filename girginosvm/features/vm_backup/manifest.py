@@ -60,6 +60,7 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     id: Id
     name: Name
     project: Text
+    project_id: Text = ""
     vcpu: Annotated[int, msgspec.Meta(ge=1, le=512)]
     memory_bytes: Size
     firmware: Literal["bios", "uefi"]

@@ -16,7 +16,7 @@ from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup_destination.records import get_destination
-from girginosvm.features.customer.records import project_named
+from girginosvm.features.customer.records import find_project
 from girginosvm.features.customer.service import ensure_project, project_for_stranger
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
@@ -65,14 +65,11 @@ class CompleteBackup(msgspec.Struct, frozen=True, kw_only=True):
     frozen_ms: int = 0
 
 
-def _owning_project(tx: Tx, backup: CompleteBackup) -> str:
+def _owning_project(tx: Tx, spec: VmSpec) -> str:
     """Return the project that gets a backup. A scan may find one of another cluster, or of an earlier project with the
     same name; no customer gets those."""
-    spec, project = backup.spec, project_named(tx, backup.spec.project)
-    has_vm = tx.one("SELECT 1 FROM vm WHERE id = ? AND project = ?", (spec.id, spec.project))
-    is_own = tx.one("SELECT 1 FROM cluster WHERE id = ?", (backup.cluster,))
-    if has_vm or (is_own and project and project.created_at_ms <= backup.taken_at_ms):
-        return spec.project
+    if known := find_project(tx, spec.project_id):
+        return known.name
     name = project_for_stranger(tx, spec.project)
     ensure_project(tx, name)
     return name
@@ -87,7 +84,7 @@ def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
         created_index=tx.index,
         vm=spec.id,
         vm_name=spec.name,
-        project=_owning_project(tx, backup),
+        project=_owning_project(tx, spec),
         size_bytes=sum(disk.size_bytes for disk in spec.disks),
         **columns,
     )

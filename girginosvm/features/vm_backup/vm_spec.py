@@ -28,6 +28,7 @@ def load_spec(reader: Reader, vm: Vm) -> VmSpec:
         id=vm.id,
         name=vm.name,
         project=vm.project,
+        project_id=reader.value("SELECT id FROM project WHERE name = ?", (vm.project,)) or "",
         vcpu=vm.vcpu,
         memory_bytes=vm.memory_bytes,
         firmware="uefi" if vm.firmware == "uefi" else "bios",

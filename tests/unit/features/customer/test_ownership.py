@@ -73,7 +73,8 @@ def test_projects_of_level_2_become_rows_without_a_customer(stranger: CustomerCl
         stranger.add_vm(name, project)
     stranger.run(CreateVpc(name="private", cidr="10.9.0.0/24", project="net-only"))
     stranger.run(ReportRelease(node=NODE, release="0.3.0", level=3))
-    stranger.run(RaiseFeatureLevel(level=3, steps=stranger.engine.machine.dry_run_schema_steps(3)))
+    steps = stranger.engine.machine.pending_schema_steps(3)
+    stranger.run(RaiseFeatureLevel(level=3, voters=(NODE,), reached=(NODE,), steps=steps))
     assert owners(stranger) == {"Müşteri 1": "", "default": "", "net-only": ""}
     stranger.expect_refusal("project-exists", CreateCustomer(name="net-only", email="a@b.c"))
 

@@ -1,0 +1,27 @@
+// The section with the VMs of a customer.
+import { h } from "../../components/dom.js";
+import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { statusText } from "../../components/status.js";
+import { t } from "../../i18n.js";
+import { to } from "../../router.js";
+import { sizeText } from "../vm/plans.js";
+import { suspensionMarks } from "./customer_frame.js";
+import { vmSuspensionItem } from "./suspension_dialogs.js";
+
+const vmLine = (vm) =>
+  line(
+    h("a", { href: to("machines", vm.id) }, vm.name),
+    suspensionMarks(vm.suspended),
+    [detail(statusText(vm.state), vm.project, sizeText(vm), vm.addresses.join(", "))],
+    moreMenu(vm.name, [vmSuspensionItem(vm)]),
+  );
+
+export const vmList = (customer) =>
+  loadedList({
+    path: `/v1/vms?customer=${customer.id}&sort=name&limit=1000`,
+    tables: ["vm", "vm_found", "vm_suspension", "project"],
+    title: t("place.machines"),
+    lines: (vms, hasMore) => [...vms.map(vmLine), hasMore ? line(t("customers.more"), [], []) : []].flat(),
+    emptyText: t("customer.no-vms"),
+  });

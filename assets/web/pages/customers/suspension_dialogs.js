@@ -1,0 +1,18 @@
+// The dialogs that suspend a VM or a customer, and end that.
+import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+
+const whyField = () => ({ why: { type: "string", maxLength: 200, ...named("suspend-why") } });
+
+function menuItem(noun, { id, name }, isSuspended) {
+  const key = `${noun}-${isSuspended ? "unsuspend" : "suspend"}`;
+  const action = `${isSuspended ? "Unsuspend" : "Suspend"}${noun === "vm" ? "Vm" : "Customer"}`;
+  const extraFields = isSuspended ? {} : whyField();
+  const options = { fixed: { [noun]: id }, extraFields, danger: !isSuspended };
+  return [key, `${noun}.suspend`, () => keyedDialog(action, key, { name }, options), !isSuspended];
+}
+
+/** The item of `moreMenu` that suspends a VM, or ends its suspension. */
+export const vmSuspensionItem = (vm) => menuItem("vm", vm, vm.suspended);
+
+/** The same for a customer. */
+export const customerSuspensionItem = (customer) => menuItem("customer", customer, customer.state === "suspended");

@@ -14,6 +14,7 @@ const ENTRIES = {
   images: { icon: "images", key: "i" },
   replicas: { icon: "replicas", key: "h" },
   backups: { icon: "backups", key: "b" },
+  customers: { icon: "customers", key: "k", gap: true },
   operations: { icon: "operations", key: "o", gap: true, narrow: true },
   events: { icon: "events", key: "e" },
   updates: { icon: "updates", key: "u", gap: true },

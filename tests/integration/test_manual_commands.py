@@ -74,6 +74,9 @@ girginosvm backup destination add s3-prod --kind local --path $(mktemp -d -p $GI
 girginosvm-center backup run     --destination s3-prod
 girginosvm-center backup list
 girginosvm-center restore        /var/backups/center-2026-05-18.tar.zst
+girginosvm customer list
+girginosvm customer create --name acme --email ops@acme.io
+girginosvm project  list   --customer acme
 girginosvm update check
 girginosvm update apply   --backup
 girginosvm update rollback

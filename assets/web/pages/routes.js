@@ -34,6 +34,9 @@ const destinations = lazyPage("backup/destinations.js", "destinationsPage");
 const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
 const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
 const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
+const customers = lazyPage("customers/customers.js", "customersPage");
+const customer = lazyPage("customers/customers.js", "customerPage");
+const projects = lazyPage("customers/projects.js", "projectsPage");
 const silences = lazyPage("alert/silences.js", "silencesPage");
 const rules = lazyPage("alert/rules.js", "rulesPage");
 const channels = lazyPage("alert/channels.js", "channelsPage");
@@ -72,6 +75,7 @@ const ROUTES = {
   replicas,
   images: (rest) => (rest[0] === "upload" ? upload() : images(rest)),
   backups: (rest) => (Object.hasOwn(BACKUP_PAGES, rest[0]) ? BACKUP_PAGES[rest[0]]() : vmBackups(rest)),
+  customers: ([id]) => (id === "projects" ? projects() : id ? customer(id) : customers()),
   operations,
   events,
   updates,

@@ -242,6 +242,8 @@ COMMANDS = {
     "CreateVm": (6, _create_vm),
     "StartVm": (6, lambda c: {"vm": c.suitable_vm(lambda c, vm: not runs(c, vm)).name}),
     "StopVm": (2, _of_vm(force=_EITHER)),
+    "SuspendVm": (1, _of_vm()),
+    "UnsuspendVm": (3, lambda c: {"vm": c.item("ListVms", lambda vm: vm.suspended).id}),
     "RebootVm": (2, _of_vm(runs, force=_EITHER)),
     "DestroyVm": (2, _of_vm(purge=_EITHER, force=(True, True, False))),
     "AdoptVm": (6, lambda c: {"vm": c.item("ListVms", lambda vm: not vm.ours, foreign=True).id}),

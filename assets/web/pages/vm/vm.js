@@ -125,6 +125,8 @@ export function vmDetail(id, visit) {
       vm.desired,
       vm.node,
       vm.project,
+      vm.customer,
+      vm.suspended,
       vm.addresses,
       vm.disk_gb,
       vm.adopted,
@@ -230,7 +232,12 @@ function heading(vm, visit) {
     h(
       "p",
       { class: "description" },
-      [vm.ours === false ? statusText("foreign") : vm.project, vm.node && t("on-node", { node: vm.node })]
+      [
+        vm.ours === false ? statusText("foreign") : vm.project,
+        vm.customer && t("vm.of-customer", { name: vm.customer }),
+        vm.node && t("on-node", { node: vm.node }),
+        vm.suspended && t("vm.is-suspended"),
+      ]
         .filter(Boolean)
         .join(" · "),
     ),

@@ -167,7 +167,9 @@ def test_joining_vm_gets_a_customer_only_by_the_id_of_its_project(
 
 
 def test_network_of_a_joining_node_gets_no_customer(cluster: CustomerCluster) -> None:
-    network = AddNetwork(name="theirs", kind="vpc", cidr="10.9.0.0/24", project="acme")
+    network = AddNetwork(
+        name="theirs", bridge="br-theirs", kind="bridge", cidr="10.9.0.0/24", gateway="10.9.0.1", project="acme"
+    )
     cluster.run(network, actor=Actor("node", f"node:{NODE}", "h1", Role.ADMIN))
     assert projects_in(cluster, "network")[-1] == "imported-acme"
 

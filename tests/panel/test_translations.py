@@ -15,7 +15,9 @@ _BUILT = re.compile(r"`([a-z.]*\.?)\$\{[^}]*\}(\.?[a-z]*)`")
 
 def catalogue(language: str) -> dict[str, str]:
     """The texts of a language by key."""
-    text = "".join((WEB / "i18n" / f"{language}{part}.js").read_text(encoding="utf-8") for part in ("", "_upkeep"))
+    text = "".join(
+        (WEB / "i18n" / f"{language}{part}.js").read_text(encoding="utf-8") for part in ("", "_customers", "_upkeep")
+    )
     return {json.loads(key): json.loads(value) for key, value in _LINE.findall(text)}
 
 

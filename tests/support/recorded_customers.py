@@ -22,7 +22,8 @@ def record_customers(log: LogRecorder) -> None:
     customer = log.run(CreateCustomer(name="bakery", email="it@bakery.example", external_id="7"))["id"]
     log.run(ChangeCustomer(customer=customer, self_service=True))
     project = log.run(CreateProject(name="ovens"))["id"]
-    log.run(ChangeProject(project=project, customer=customer))
+    for owner in (customer, "", customer):
+        log.run(ChangeProject(project=project, customer=owner, notes="rented"))
     names = {
         noun: log.id(noun, name) for noun, name in (("image", "tiny"), ("network", "default"), ("pool", "default"))
     }

@@ -78,6 +78,8 @@ export default {
   "percent": "{n} %",
   "bar": "{label}: {n} percent used",
   "vm.of-customer": "customer {name}",
+  suspend: "Suspend…",
+  unsuspend: "End suspension…",
   "vm.is-suspended": "suspended",
   "on-node": "on {node}",
   "unit.s": "{n} s",

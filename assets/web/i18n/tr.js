@@ -78,6 +78,8 @@ export default {
   "percent": "%{n}",
   "bar": "{label}: yüzde {n} dolu",
   "vm.of-customer": "müşteri {name}",
+  suspend: "Askıya al…",
+  unsuspend: "Askıdan çıkar…",
   "vm.is-suspended": "askıda",
   "on-node": "{node} üzerinde",
   "unit.s": "{n} sn",

@@ -10,6 +10,7 @@ from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.vm_external_ids import require_free_external_id
 from girginosvm.features.disk_change.service import require_reachable_standby
 from girginosvm.features.hardware import legacy
 from girginosvm.features.hardware.plan_change import rebook
@@ -26,7 +27,6 @@ from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
 from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.desired_state import VmSize
-from girginosvm.features.vm.external_ids import require_free_external_id
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.requirements import missing_firmware, require_firmware, require_uefi

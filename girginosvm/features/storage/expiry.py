@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.restore_pause import is_paused
+from girginosvm.features.storage import legacy
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -18,10 +19,6 @@ _DAY_MS: Final = 24 * 3600 * 1000
 _MAX_DAYS: Final = 3650
 # A standby node that is away for longer than this retains its copy without a project.
 _RECORD_KEPT_MS: Final = 90 * _DAY_MS
-_BATCH: Final = 100
-_EXPIRING: Final = """FROM disk_kept WHERE node = ? AND purge_at_ms > 0 AND NOT deleting AND pool <> ''
-  AND NOT EXISTS (SELECT 1 FROM vm_disk d JOIN vm ON vm.id = d.vm
-    WHERE d.path = disk_kept.path AND vm.node = disk_kept.node)"""
 
 
 def parse_delay_ms(text: str) -> int:
@@ -56,10 +53,20 @@ def inherit_from_vm(tx: Tx, disk: str, vm: str) -> None:
         tx.execute(sql, (row["project"], row["purge_at_ms"], disk))
 
 
-@since(level=3, before=lambda *_: None)
-def next_expiry_ms(db: Database, node: str) -> int | None:
-    """Return when the next retained disk of a node is to be deleted. Nothing expires until a restore is confirmed."""
-    return None if is_paused(db) else db.value(f"SELECT min(purge_at_ms) {_EXPIRING}", (node,))
+@since(level=3, before=legacy.no_expired_disks)
+def expired_disks(db: Database, node: str, now_ms: int) -> dict[str, str]:
+    """Return the paths of up to 100 retained disks whose time is over, by ID.
+
+    None expires while a restore of the center is not confirmed.
+    """
+    if is_paused(db):
+        return {}
+    return db.mapping(
+        "SELECT id, path FROM disk_kept WHERE node = ? AND purge_at_ms > 0 AND purge_at_ms <= ? AND NOT deleting "
+        "AND pool <> '' AND NOT EXISTS (SELECT 1 FROM vm_disk d JOIN vm ON vm.id = d.vm "
+        "WHERE d.path = disk_kept.path AND vm.node = disk_kept.node) ORDER BY id LIMIT 100",
+        (node, now_ms),
+    )
 
 
 @action(
@@ -77,8 +84,7 @@ class ExpireDisks(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, int]:
         nodes.require_own_node(tx, self.node)
-        sql = f"SELECT id, path {_EXPIRING} AND purge_at_ms <= ? ORDER BY id LIMIT {_BATCH}"
-        paths = {} if is_paused(tx) else tx.mapping(sql, (self.node, tx.log_time_ms))
+        paths = expired_disks(tx, self.node, tx.log_time_ms)
         for disk, path in paths.items():
             tx.execute("UPDATE disk_kept SET deleting = 1, purge_at_ms = 0 WHERE id = ?", (disk,))
             tx.event("disk.expired", "disk", disk, event_text("disk.expired", path=path))

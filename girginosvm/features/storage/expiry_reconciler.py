@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.features.context import NodeContext
-from girginosvm.features.storage.expiry import ExpireDisks, next_expiry_ms
+from girginosvm.features.storage.expiry import ExpireDisks, expired_disks
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -25,5 +25,4 @@ class DiskExpiryReconciler:
         return None
 
     def _is_due(self, reader: Reader) -> bool:
-        expiry_ms = next_expiry_ms(reader, self._context.node)
-        return expiry_ms is not None and expiry_ms <= self._context.log_clock.now_ms(reader.log_time_ms)
+        return bool(expired_disks(reader, self._context.node, self._context.log_clock.now_ms(reader.log_time_ms)))

@@ -38,3 +38,8 @@ def name_in_request(db: Reader | Tx, request: PlacementRequest, pool: str) -> st
 def ignore_free_space(db: Reader | Tx, left_bytes: int, free_bytes: int) -> int:
     """Below feature level 3, a pool can offer more than its free space."""
     return left_bytes
+
+
+def no_expired_disks(db: object, node: str, now_ms: int) -> dict[str, str]:
+    """Below level 3, a retained disk has no time at which it is deleted."""
+    return {}

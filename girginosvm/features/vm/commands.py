@@ -9,6 +9,7 @@ from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.core.parsing.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.vm_external_ids import require_free_external_id
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
@@ -21,7 +22,6 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.storage import expiry
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import tap_name
-from girginosvm.features.vm.external_ids import require_free_external_id
 from girginosvm.features.vm.new_hardware import (
     DEFAULT_MEMORY_MB,
     DEFAULT_VCPUS,

@@ -11,6 +11,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.service import OF_CUSTOMER
+from girginosvm.features.customer.vm_external_ids import find_by_external_id
 from girginosvm.features.image import service as images
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
@@ -21,7 +22,6 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import records
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, decode_running_guest
-from girginosvm.features.vm.external_ids import find_by_external_id
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.service import get_vm

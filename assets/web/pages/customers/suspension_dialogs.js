@@ -1,5 +1,8 @@
 // The dialogs that suspend a VM or a customer, and end that.
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { loadTexts } from "../../i18n.js";
+
+await loadTexts("customers");
 
 const whyField = () => ({ why: { type: "string", maxLength: 200, ...named("suspend-why") } });
 
@@ -16,3 +19,9 @@ export const vmSuspensionItem = (vm) => menuItem("vm", vm, vm.suspended);
 
 /** The same for a customer. */
 export const customerSuspensionItem = (customer) => menuItem("customer", customer, customer.state === "suspended");
+
+/** Open the dialog of that item for a VM. */
+export function openVmSuspension(vm) {
+  const [, , open] = vmSuspensionItem(vm);
+  return open();
+}

@@ -318,6 +318,12 @@ function actionButtons(vm, visit) {
   ];
 }
 
+function changeSuspension(vm) {
+  lazyModule("pages/customers/suspension_dialogs.js")
+    .load()
+    .then((dialogs) => dialogs.openVmSuspension(vm), showFailure);
+}
+
 /** What the state of the VM and the user's role allow, in groups. */
 function menuItems(vm, isOn, visit) {
   const item = (key, iconName, permission, run, danger = false) =>
@@ -333,6 +339,7 @@ function menuItems(vm, isOn, visit) {
     [
       hasPower && item("off", "power", "vm.power", power.powerOff),
       hasPower && item("reset", "reboot", "vm.power", power.reset),
+      item(vm.suspended ? "unsuspend" : "suspend", "key", "vm.suspend", changeSuspension),
     ],
     [
       isRunning && item("ssh-key", "key", "vm.access", addSshKeys),

@@ -56,7 +56,8 @@ export const cancelPendingAction = (vm) =>
   runAction(vm, ["running", "paused"].includes(vm.state) ? "start" : "stop", {}, "said.withdrawn");
 
 /** Whether a start would change anything: not while the VM is being created, started or deleted. */
-export const canStart = (vm) => !["running", "building", "starting", "destroying"].includes(vm.state);
+export const canStart = (vm) =>
+  !vm.suspended && !["running", "building", "starting", "destroying"].includes(vm.state);
 
 /** Start a VM, without confirmation. */
 export const start = (vm) => runAction(vm, "start", {}, "said.start");

@@ -171,6 +171,8 @@ def test_every_destructive_command_has_preview(
         "/v1/membership/leave",
         "/v1/centers",
         "/v1/center/certificate",
+        "/v1/customers/x",
+        "/v1/projects/x",
         "/v1/retention",
         "/v1/backup-destinations/x",
         "/v1/backup-keys/x",

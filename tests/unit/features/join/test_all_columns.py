@@ -29,6 +29,7 @@ TABLES_LEFT_OUT = {
     "its standby node is in the old cluster": {"restore_replication"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
+    "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},
     "alerts stay in the old cluster": {"vm_crash"},
     "the count of resets begins again": {"guest_reset"},
     "a scan of the destination finds its backups again": {"vm_backup", "backup_run", "restore_test_status"},
@@ -50,6 +51,7 @@ COLUMNS_THAT_DIFFER = {
 # Their rows need a second node, dedicated cores or work in progress. Other tests bring them along.
 COMPARED_ELSEWHERE = {
     "vm_pinning",
+    "vm_suspension",
     "vm_task",
     "vm_migration",
     "vm_migration_disk",

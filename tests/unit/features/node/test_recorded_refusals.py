@@ -59,6 +59,7 @@ from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
+from girginosvm.features.storage.expiry import ExpireDisks
 from girginosvm.features.storage_health.commands import ReportStorageHealth
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.update.reports import ReportNodeUpdate
@@ -127,6 +128,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "StartAcmeOrder": lambda: StartAcmeOrder(node=NODE),
     "ReportChallengePort": lambda: ReportChallengePort(node=NODE, order=1),
     "ImportDisk": lambda: ImportDisk(node=NODE, path="/p/d", pool="", size_bytes=1, image="", vm_name="v", at_ms=1),
+    "ExpireDisks": lambda: ExpireDisks(node=NODE),
     "ReportDisk": lambda: ReportDisk(disk="d", node=NODE),
     "ReportNetwork": lambda: ReportNetwork(network="n", node=NODE),
     "ReportFirewalls": lambda: ReportFirewalls(node=NODE, firewalls=()),

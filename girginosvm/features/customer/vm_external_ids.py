@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-_SQL: Final = """SELECT id, project || '/' || name AS name FROM vm WHERE external_id = ? AND external_id <> ''
-ORDER BY id LIMIT 10"""
+
+def _vms_with(db: Database, external_id: str) -> dict[str, str]:
+    """Return project and name of the first VMs with this external ID, by their IDs."""
+    return db.mapping(
+        "SELECT id, project || '/' || name AS name FROM vm WHERE external_id = ? AND external_id <> '' "
+        "ORDER BY id LIMIT 10",
+        (external_id,),
+    )
 
 
 def find_by_external_id(reader: Reader, external_id: str) -> str | None:
     """Return the ID of the VM. Raises Conflict ``vm-ambiguous`` for several, which releases before 0.3.0 allowed."""
-    names = reader.mapping(_SQL, (external_id,))
+    names = _vms_with(reader, external_id)
     if len(names) > 1:
         detail = phrase(
             "several VMs have the external ID {id}: {names}", id=external_id, names=", ".join(names.values())
@@ -28,6 +33,6 @@ def find_by_external_id(reader: Reader, external_id: str) -> str | None:
 @since(level=3)
 def require_free_external_id(tx: Tx, external_id: str) -> None:
     """Raise Conflict ``external-id-taken`` if a VM has this external ID, so that a repeated order creates no second."""
-    if other := tx.one(_SQL, (external_id,)):
-        detail = phrase("VM {name} already has the external ID {id}", name=other["name"], id=external_id)
+    if others := list(_vms_with(tx, external_id).values()):
+        detail = phrase("VM {name} already has the external ID {id}", name=others[0], id=external_id)
         raise Conflict("external-id-taken", detail)

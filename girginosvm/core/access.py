@@ -64,7 +64,7 @@ _BILLING_PERMISSIONS: Final = frozenset(
         "project": ("read", "create", "change", "delete"),
         "quota": ("read", "change"),
         "usage": ("read",),
-        "tenant": ("read", "create", "change", "delete", "sign-in"),
+        "tenant": ("read", "create", "change", "delete", "link"),
         "vm": ("read", "create", "change", "power", "suspend", "delete"),
         "operation": ("read",),
         "image": ("read",),

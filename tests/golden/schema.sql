@@ -170,9 +170,10 @@ CREATE TRIGGER disk_kept_freed AFTER DELETE ON disk_kept BEGIN
 END;
 CREATE TABLE disk_kept (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, path TEXT NOT NULL, pool TEXT NOT NULL,
-  node TEXT NOT NULL, size_bytes INTEGER NOT NULL, image TEXT NOT NULL, vm_name TEXT NOT NULL, at_ms INTEGER NOT NULL, deleting INTEGER NOT NULL DEFAULT 0, project TEXT NOT NULL DEFAULT '',
+  node TEXT NOT NULL, size_bytes INTEGER NOT NULL, image TEXT NOT NULL, vm_name TEXT NOT NULL, at_ms INTEGER NOT NULL, deleting INTEGER NOT NULL DEFAULT 0, project TEXT NOT NULL DEFAULT '', purge_at_ms INTEGER NOT NULL DEFAULT 0,
   UNIQUE (path, node)
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX disk_kept_expiring ON disk_kept (node, purge_at_ms) WHERE purge_at_ms > 0;
 CREATE INDEX disk_kept_image ON disk_kept (image);
 CREATE INDEX disk_kept_pool ON disk_kept (pool, node);
 CREATE INDEX disk_kept_project ON disk_kept (project);
@@ -720,7 +721,7 @@ CREATE TABLE tenant_user (
 CREATE INDEX tenant_user_email ON tenant_user (email);
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
-  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')), token_hash TEXT NOT NULL UNIQUE,
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'billing')), token_hash TEXT NOT NULL UNIQUE,
   created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX token_order ON token (created_index, id);
@@ -747,6 +748,11 @@ CREATE INDEX user_order ON user (created_index, id);
 CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
+END;
+CREATE TRIGGER backup_vm_changed_project AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
+  UPDATE vm_backup SET project = new.project WHERE vm = new.id AND project = old.project
+    AND NOT EXISTS (SELECT 1 FROM project p WHERE p.name = old.project AND p.customer IS NOT NULL
+      AND p.customer IS NOT (SELECT customer FROM project WHERE name = new.project));
 END;
 CREATE TRIGGER backup_vm_deleted AFTER DELETE ON vm WHEN old.doomed <> '' BEGIN
   UPDATE vm_backup SET vm_deleted_at_ms = (SELECT ifnull(max(finished_at_ms), 0) FROM operation
@@ -845,6 +851,7 @@ CREATE TABLE vm (
   tags TEXT NOT NULL, notes TEXT NOT NULL, external_id TEXT NOT NULL, created_at_ms INTEGER NOT NULL
 , anti_affinity TEXT NOT NULL DEFAULT '', anti_affinity_soft INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_by_name ON vm (name, id);
+CREATE INDEX vm_external_id ON vm (external_id) WHERE external_id <> '';
 CREATE INDEX vm_group ON vm (project, anti_affinity, name, id) WHERE anti_affinity <> '';
 CREATE UNIQUE INDEX vm_name ON vm (project, name);
 CREATE INDEX vm_node ON vm (node, name, id);
@@ -878,6 +885,10 @@ CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_deletion (
+  vm TEXT PRIMARY KEY, project TEXT NOT NULL, at_ms INTEGER NOT NULL, purge_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
 CREATE TRIGGER vm_disk_booked AFTER INSERT ON vm_disk BEGIN
   INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM vm WHERE id = new.vm
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;

@@ -22,7 +22,7 @@ def main() -> int:
         return 0
     if command == "help" and words[1:] in (["agent"], ["raft"], ["guard"], ["worker"], ["selftest"]):
         command, words = words[1], [words[1], "--help"]
-    if command in ("raft", "agent", "guard", "selftest", "__selftest"):
+    if command in ("raft", "agent", "guard", "selftest", "__selftest") or (command == "portal" and "--serve" in words):
         return _run_daemon(command, words[1:])
     if command == "worker":
         from girginosvm.daemon.worker import main as worker
@@ -75,6 +75,8 @@ def _run_daemon(command: str, words: list[str]) -> int:
         module = import_module("girginosvm.daemon.agent.main")
     elif command == "guard":
         module = import_module("girginosvm.daemon.guard_process")
+    elif command == "portal":
+        module = import_module("girginosvm.daemon.portal_process")
     else:
         module = import_module("girginosvm.daemon.selftest")
     for name, value in ca_variables.items():

@@ -42,6 +42,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # Where a center answers a CA that issues a certificate. CAs connect to port 80 (RFC 8555, 8.3), which may be
     # forwarded.
     acme_port: Port = 80
+    # Where a center serves the tenant portal, whose process may not open a port below 1024. Empty: as ``bind``.
+    portal_bind: str = ""
+    portal_port: Annotated[int, msgspec.Meta(ge=1024, le=65_535)] = 1998
     # A witness votes and keeps the log, so that two hosts survive the loss of one. It has no VMs and no libvirt.
     witness: bool = False
     # The network card that carries VLANs and routed addresses; empty: that of the default route.
@@ -264,7 +267,7 @@ def _convert(name: str, value: Any) -> Any:
             longest = f"{bounds.le // 3600}h" if bounds.le >= 3600 else f"{bounds.le // 60}m"
             expected = f"a duration from {bounds.ge}s to {longest}"
         converted = number if number is not None and bounds.ge <= number <= bounds.le else None
-    elif name in ("address", "replication_address"):
+    elif name in ("address", "portal_bind", "replication_address"):
         expected, converted = "an IP address such as 192.0.2.1", _to_address(value)
     elif name == "bind":
         expected, converted = "an IP address of this host, or 0.0.0.0 for all addresses", _to_address_or_name(value)

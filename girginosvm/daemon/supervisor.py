@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from collections.abc import Callable
 from typing import Final
 
 from girginosvm.core.backoff import retry_delay_s
@@ -20,21 +21,31 @@ _FIRST_RESTART_S: Final = 0.2
 _MAX_RESTART_S: Final = 5.0
 _STABLE_AFTER_S: Final = 10
 _TERMINATE_TIMEOUT_S: Final = 10
+_CONDITION_CHECK_S: Final = 0.5
 
 
 async def supervise(
-    names: tuple[str, ...], arguments: list[str], log: Logger, *, extra: dict[str, list[str]] | None = None
+    names: tuple[str, ...],
+    arguments: list[str],
+    log: Logger,
+    *,
+    extra: dict[str, list[str]] | None = None,
+    conditions: dict[str, Callable[[], bool]] | None = None,
 ) -> int:
     """Run the named processes until SIGTERM or SIGINT, then end them in reverse order.
 
-    ``extra`` has additional arguments by process name. Raises HostError if a process cannot be started.
+    ``extra`` has additional arguments by process name. A process in ``conditions`` is started only while its function
+    returns true. Raises HostError if a process cannot be started.
     """
     stop = asyncio.Event()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, stop.set)
     pids: dict[str, int] = {}
     tasks = [
-        asyncio.create_task(_run_forever(name, [*arguments, *(extra or {}).get(name, [])], pids, log)) for name in names
+        asyncio.create_task(
+            _run_forever(name, [*arguments, *(extra or {}).get(name, [])], pids, log, (conditions or {}).get(name))
+        )
+        for name in names
     ]
     stopped = asyncio.create_task(stop.wait())
     done, _ = await asyncio.wait([stopped, *tasks], return_when=asyncio.FIRST_COMPLETED)
@@ -51,9 +62,13 @@ async def supervise(
     return 0
 
 
-async def _run_forever(name: str, arguments: list[str], pids: dict[str, int], log: Logger) -> None:
+async def _run_forever(
+    name: str, arguments: list[str], pids: dict[str, int], log: Logger, is_needed: Callable[[], bool] | None
+) -> None:
     short_runs = 1
     while True:
+        while is_needed is not None and not is_needed():  # noqa: ASYNC110 - another process changes the condition
+            await asyncio.sleep(_CONDITION_CHECK_S)
         argv = own_command(name, *arguments, CHILD_FLAG, str(os.getpid()))
         started_s = asyncio.get_running_loop().time()
         try:

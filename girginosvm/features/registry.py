@@ -69,6 +69,7 @@ FEATURES: Final = (
     "alert_channel",
     "update",
     "script",
+    "portal",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -168,7 +168,7 @@ class HttpListener:
 
     TLS connections are limited in total (``max_connections``) and per client address (``max_per_address``; an IPv6 /64
     counts as one address). At the limit, an unauthenticated connection is closed. If there is none, the new connection
-    is rejected before anything is read from it.
+    is rejected before anything is read from it. An address for which ``is_proxy`` is true has no limit of its own.
     """
 
     def __init__(
@@ -179,7 +179,9 @@ class HttpListener:
         max_per_address: int = _MAX_PER_ADDRESS,
         max_per_user: int = _MAX_PER_USER,
         header_timeout_s: float = _HEADER_TIMEOUT_S,
+        is_proxy: Callable[[str], bool] = lambda address: False,
     ) -> None:
+        self._is_proxy = is_proxy
         self.connection_count = 0
         self._per_address: Counter[str] = Counter()
         self._pending: dict[_LimitedProtocol, str] = {}  # unauthenticated ones with their address, oldest first
@@ -288,8 +290,8 @@ class HttpListener:
         connection: socket.socket,
         peer: Any,
     ) -> None:
-        address = _address_key(peer[0])
-        if not self._make_room(address):
+        address = address_key(peer[0])
+        if not self._make_room(address, is_proxy=self._is_proxy(peer[0])):
             connection.close()
             return
         self._count(address, 1)
@@ -339,14 +341,14 @@ class HttpListener:
                 protocol.release()
                 connection.close()
 
-    def _make_room(self, address: str) -> bool:
+    def _make_room(self, address: str, *, is_proxy: bool = False) -> bool:
         """Return whether a new connection from this address is allowed. An unauthenticated one may be closed for it.
 
         If the address has reached its own limit, its oldest connection is closed. Otherwise it is the oldest one of the
         address with the most connections, if these are more than a browser opens, so that ordinary visitors keep
         theirs. Otherwise it is the oldest of all.
         """
-        address_is_full = self._per_address[address] >= self._max_per_address
+        address_is_full = self._per_address[address] >= self._max_per_address and not is_proxy
         if not address_is_full and self.connection_count < self._max_connections:
             return True
         busiest, count = next(iter(Counter(self._pending.values()).most_common(1)), ("", 0))
@@ -375,7 +377,7 @@ class HttpListener:
             del self._per_address[address]
 
 
-def _address_key(address: str) -> str:
+def address_key(address: str) -> str:
     """Return what counts as one client address. A host usually has a whole /64 of IPv6 (RFC 6177)."""
     ip = ipaddress.ip_address(address.partition("%")[0])
     if isinstance(ip, ipaddress.IPv4Address):

@@ -48,6 +48,8 @@ def samples(root: Path) -> Values:
         "raft_port": free_port(),
         "members_only": False,
         "acme_port": free_port(),
+        "portal_bind": "127.0.0.1",
+        "portal_port": free_port(),
         "witness": True,
         "uplink": "eth0.100",
         "replication_address": "10.20.0.11",

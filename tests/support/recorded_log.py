@@ -72,6 +72,7 @@ from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_plans import record_plans
+from tests.support.recorded_portal import record_portal
 from tests.support.recorded_processors import record_processors
 from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
@@ -112,6 +113,7 @@ def record_log(engine: Engine) -> None:
         record_users,
         record_members,
         record_centers,
+        record_portal,
         record_recovery,
         record_center_backups,
         record_updates,

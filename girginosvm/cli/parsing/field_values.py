@@ -15,6 +15,7 @@ from girginosvm.core.parsing.units import GIB, MIB, parse_duration_s, parse_rate
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
 _MAX_GZIP_BYTES: Final = MIB
+_MAX_IMAGE_BYTES: Final = MIB // 2
 
 
 def is_secret(field: CommandField) -> bool:
@@ -40,6 +41,8 @@ def converter(field: CommandField) -> Callable[[str], Any]:
 
 def _convert(field: CommandField, text: str) -> Any:
     field_type = field.get("item") or field["type"]
+    if field.get("file") == "logo":
+        return _read_image(text)
     if field.get("file") == field["flag"]:
         document = _read_document(text)
         if field["name"] == "user_data" and not document.strip():
@@ -89,6 +92,17 @@ def _read_document(name: str) -> str:
         import base64  # rarely needed
 
         return base64.b64encode(data).decode()
+
+
+def _read_image(name: str) -> str:
+    """Return an image file in base64. Of a larger one, enough is sent for the node to say that it is too large."""
+    import base64  # rarely needed
+
+    with open(os.path.expanduser(name), "rb") as file:
+        data = file.read(_MAX_IMAGE_BYTES)
+    if not data:
+        raise ValueError("the file is empty")
+    return base64.b64encode(data).decode()
 
 
 def parse_seconds(text: str) -> float:

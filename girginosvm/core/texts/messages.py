@@ -176,6 +176,7 @@ MESSAGES: Final = {
     "wants.email": "an e-mail address such as ada@example.org",
     "wants.port-any": "an IP address and port such as 0.0.0.0:1997",
     "wants.https": "an https URL without a path, such as https://center.example.net:1997",
+    "wants.portal-url": "an https URL without a path, such as https://portal.example.net:1998",
     "wants.directory": "an https URL",
     "wants.port": "an IP address and port such as 192.0.2.1:1995 or [2001:db8::1]:1995",
     "wants.ipv4": "an IPv4 address such as 192.0.2.1",

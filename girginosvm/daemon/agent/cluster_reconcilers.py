@@ -12,6 +12,7 @@ from girginosvm.daemon.reconcilers.certificate_order import CertificateOrderReco
 from girginosvm.daemon.reconcilers.challenge import ChallengeReconciler
 from girginosvm.daemon.reconcilers.doctor_findings import FindingsReporter
 from girginosvm.daemon.reconcilers.membership import MembershipReconciler
+from girginosvm.daemon.reconcilers.portal import PortalReconciler
 from girginosvm.daemon.reconcilers.retention import RetentionReconciler
 from girginosvm.daemon.reconcilers.split_cluster import SplitClusterDetector
 from girginosvm.daemon.secrets import Keyring
@@ -48,6 +49,7 @@ def membership_reconcilers(
             propose=propose,
             log=base.log,
         ),
+        PortalReconciler(context),
         CaRotationReconciler(
             components.certificates,
             certificates,

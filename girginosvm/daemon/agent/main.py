@@ -16,6 +16,7 @@ from girginosvm.core import failpoints, settings
 from girginosvm.core.errors import Problem, find_problem
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.options import StoreOnceNotEmpty
+from girginosvm.core.portal_files import PortalFiles
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import child_process, start_failure
 from girginosvm.core.system.root import resolve_root
@@ -104,4 +105,10 @@ async def _supervise(arguments: argparse.Namespace, config: Settings, log: Logge
     if arguments.port:
         agent_arguments += ["--port", str(arguments.port)]
     names = ("raft", "agent") if config.fake_host or config.witness else ("guard", "raft", "agent")
-    return await supervisor.supervise(names, ["--root", config.root], log, extra={"agent": agent_arguments})
+    return await supervisor.supervise(
+        (*names, "portal"),
+        ["--root", config.root],
+        log,
+        extra={"agent": agent_arguments, "portal": ["--serve"]},
+        conditions={"portal": PortalFiles(config.runtime_path()).config.exists},
+    )

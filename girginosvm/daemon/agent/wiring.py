@@ -52,6 +52,7 @@ from girginosvm.features.image.commands import PullImage
 from girginosvm.features.membership.commands import DrainMember, SetLeaderPreference, UndrainMember
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.membership.service import api_address_of
+from girginosvm.features.portal.certificate_commands import SetPortalCertificate
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
@@ -342,6 +343,7 @@ def register_preflight_checks(
     checks[PullImage] = lambda command, actor: preflight.resolve_image(command, actor, context)
     checks[CreateVm] = preflight.check_user_data
     checks[SetCertificate] = lambda command, actor: preflight.read_certificate(command, actor, context)
+    checks[SetPortalCertificate] = lambda command, _: preflight.read_portal_certificate(command, context)
     checks[OrderCertificate] = lambda command, actor: preflight.order_certificate(command, actor, context)
     checks[AddPool] = lambda command, actor: preflight.add_pool(command, actor, context)
     checks[PrepareVm] = preflight.create_replicas

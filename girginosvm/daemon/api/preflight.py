@@ -28,6 +28,7 @@ from girginosvm.features.membership import removal_preview
 from girginosvm.features.membership import service as members
 from girginosvm.features.needed_copies import needed_copy_error, vms_that_need
 from girginosvm.features.node import service as nodes
+from girginosvm.features.portal.certificate_commands import SetPortalCertificate, StorePortalCertificate
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
@@ -56,6 +57,14 @@ async def read_certificate(command: SetCertificate, _: Actor, context: NodeConte
     )
     await context.read(lambda reader: check_names(reader, certificate.names))
     return StoreCertificate(source="file", **msgspec.structs.asdict(certificate))
+
+
+async def read_portal_certificate(command: SetPortalCertificate, context: NodeContext) -> Command:
+    """Read the certificate and the key of the tenant portal, and return the command that stores them."""
+    certificate = await asyncio.to_thread(
+        public_certificate.read_certificate, command.cert, command.key, now_ms=context.clock.wall_ms()
+    )
+    return StorePortalCertificate(**msgspec.structs.asdict(certificate))
 
 
 async def order_certificate(command: OrderCertificate, _: Actor, context: NodeContext) -> Command:

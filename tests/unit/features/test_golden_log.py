@@ -23,6 +23,7 @@ NEVER_DONE = {
     "PullImage",
     "RaiseLevel",
     "SetCertificate",
+    "SetPortalCertificate",
     "OrderCertificate",
     "PrepareVm",
     "SyncAddresses",

@@ -29,13 +29,21 @@ USER = Actor("session", "eve", "eve@example.org", Role.ADMIN, "192.0.2.33")
 WITHOUT_EVENT = {
     "PullImage": "the node that receives it proposes RecordImage for the user instead",
     "SetCertificate": "the node that receives it proposes StoreCertificate for the user instead",
+    "SetPortalCertificate": "the node that receives it proposes StorePortalCertificate for the user instead",
     "OrderCertificate": "the node that receives it proposes StoreAcmeAccount for the user instead",
     "PrepareVm": "the node that receives it proposes CreateReplicas for the user instead",
     "SyncAddresses": "the node that receives it proposes CompareAddresses for the user instead",
     "RepairAddresses": "the node that receives it proposes CompareAddresses for the user instead",
 }
 # Reports that a node sends with the identity of the user whose request it replaces.
-SENT_FOR_USERS = {"RecordImage", "StoreCertificate", "StoreAcmeAccount", "CreateReplicas", "CompareAddresses"}
+SENT_FOR_USERS = {
+    "RecordImage",
+    "StoreCertificate",
+    "StorePortalCertificate",
+    "StoreAcmeAccount",
+    "CreateReplicas",
+    "CompareAddresses",
+}
 # Tables that only record requests. A batch writes them even if it is refused for every VM.
 RECORDS = {"event", "operation", "batch_result"}
 # Events that a node writes when it has done what a user requested.

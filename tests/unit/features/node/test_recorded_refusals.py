@@ -48,6 +48,7 @@ from girginosvm.features.migration.reports import (
 )
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.portal.commands import ReportPortal
 from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.failover_policy import Policy
@@ -156,6 +157,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportProcessor": lambda: ReportProcessor(node=NODE, processor=PROCESSOR),
     "ReportUefiVariables": lambda: ReportUefiVariables(vm="v", node=NODE, generation=1),
     "ReportCenter": lambda: ReportCenter(node=NODE),
+    "ReportPortal": lambda: ReportPortal(node=NODE),
     "RecordRecovery": lambda: RecordRecovery(
         member=NODE, recovery="r", gone=(), last_index=1, last_term=1, proof="a test"
     ),

@@ -21,6 +21,7 @@ from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.portal.commands import ReportPortal
 from girginosvm.features.processor.commands import ReportProcessor
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reports import ReportReplica
@@ -105,6 +106,10 @@ SUBJECTS: dict[str, tuple[Says, str]] = {
             pool=pool(engine), node=NODE, capacity_bytes=9, free_bytes=value, allocated_bytes=0, sequence=n
         ),
         "SELECT free_bytes AS value FROM pool_found",
+    ),
+    "ReportPortal": (
+        lambda engine, vm, value, n: ReportPortal(node=NODE, state="serving", bind=f"192.0.2.1:{value}", sequence=n),
+        "SELECT CAST(substr(bind, 11) AS INTEGER) AS value FROM portal_found",
     ),
     "ReportCenter": (
         lambda engine, vm, value, n: ReportCenter(node=NODE, bind=f"192.0.2.1:{value}", sequence=n),

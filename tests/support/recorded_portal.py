@@ -1,0 +1,39 @@
+"""The part of the recorded log in which an administrator sets up the tenant portal."""
+
+from __future__ import annotations
+
+import base64
+
+import msgspec
+
+from girginosvm.features.portal.certificate_commands import (
+    RemovePortalCertificate,
+    SetPortalCertificate,
+    StorePortalCertificate,
+)
+from girginosvm.features.portal.commands import ChangePortal, DisablePortal, EnablePortal, ReportPortal
+from tests.support.feature_engine import NODE
+from tests.support.log_recorder import LogRecorder
+
+CERTIFICATE = StorePortalCertificate(
+    chain="chain",
+    key="sealed",
+    names=("portal.example.net",),
+    issuer="Example Trust",
+    fingerprint="0" * 64,
+    valid_from_ms=1_700_000_000_000,
+    valid_until_ms=1_800_000_000_000,
+)
+
+
+def record_portal(log: LogRecorder) -> None:
+    """The portal is enabled, gets a brand and a certificate, and is disabled again."""
+    log.run(EnablePortal(public_url="https://portal.example.net:1998/"))
+    logo = base64.b64encode(b"\x89PNG\r\n\x1a\n").decode()
+    log.run(ChangePortal(name="Example Cloud", colour="#07E", logo=logo, trusted_proxies=("192.0.2.10",)))
+    log.run(ReportPortal(node=NODE, state="serving", bind="0.0.0.0:1998", fingerprint="0" * 64))
+    log.expect_refusal("not-looked-up", SetPortalCertificate(cert="chain"))
+    log.expect_refusal("certificate-unsuitable", msgspec.structs.replace(CERTIFICATE, names=("other.example.net",)))
+    log.run(CERTIFICATE)
+    log.run(RemovePortalCertificate())
+    log.run(DisablePortal())

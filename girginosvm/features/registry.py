@@ -70,6 +70,8 @@ FEATURES: Final = (
     "update",
     "script",
     "portal",
+    "quota",
+    "usage",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -80,6 +80,7 @@ from tests.support.recorded_restore import record_cluster_restore
 from tests.support.recorded_scripts import record_scripts
 from tests.support.recorded_storage_health import record_storage_health
 from tests.support.recorded_updates import record_updates
+from tests.support.recorded_usage import record_usage
 from tests.support.recorded_vm_backups import record_vm_backups
 from tests.support.recorded_vm_changes import record_vm_changes
 
@@ -104,6 +105,7 @@ def record_log(engine: Engine) -> None:
         record_vm_changes,
         record_guest_probes,
         record_scripts,
+        record_usage,
         record_storage_health,
         record_alerts,
         record_backup_policies,

@@ -209,6 +209,7 @@ export default {
   "tab.serial": "Serial log",
   "tab.disks": "Disks",
   "tab.network": "Network",
+  "tab.traffic": "Traffic",
   "tab.history": "Events",
   "tab.firewall": "Firewall",
   "tab.console": "Console",

@@ -209,6 +209,7 @@ export default {
   "tab.serial": "Seri konsol günlüğü",
   "tab.disks": "Diskler",
   "tab.network": "Ağ",
+  "tab.traffic": "Trafik",
   "tab.history": "Olaylar",
   "tab.firewall": "Güvenlik duvarı",
   "tab.console": "Konsol",

@@ -294,6 +294,7 @@ export default {
   "title.vm-suspended": "Sanal makine askıda",
   "title.plan-exists": "Bu adda bir plan zaten var",
   "title.plan-missing": "Plan bulunamadı",
+  "title.quota-exceeded": "İstek bir kotayı aşıyor",
   "title.pool-exists": "Depolama havuzu zaten var",
   "title.pool-faulty": "Depolama havuzu kullanılamıyor",
   "title.pool-full": "Depolama havuzunda yeterli boş alan yok",

@@ -3,6 +3,7 @@
 from typing import Final
 
 _RATES: Final = ("read", "written", "received", "sent")
+_HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")
 
 # The columns of each list, unless `--fields` selects others. Other lists show every column without nested values.
 COLUMNS: Final[dict[str, tuple[str, ...]]] = {
@@ -20,6 +21,13 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "alert channel list": ("name", "kind", "target", "state", "last_delivery_at", "last_error_at", "last_error"),
     "alert channel deliveries": ("created_at", "state", "attempts", "title", "error", "id"),
     "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),
+    "plan traffic list": ("plan", "volume_bytes", "counts", "throttled_mbit_s"),
+    "quota show": ("resource", "limit", "used", "free"),
+    "quota set": ("resource", "limit", "used", "free"),
+    "customer quota": ("resource", "limit", "used", "free"),
+    "quota list": ("customer", "project", "resource", "limit", "used", "free", "used_percent"),
+    "usage list": ("name", "kind", "customer", "plan", *(f"{name}hours" for name in _HOURS), "sent_bytes"),
+    "usage intervals": ("name", "kind", "since", "until", "running", "plan", "vcpu", "memory_bytes", "disk_bytes"),
     "node numa": ("node", "numa_node", "cpus", "free_cpus", "free_memory_mb", "free_huge_pages", "disk_io"),
     "cpu-model list": ("name", "level", "on_all_nodes", "missing_on", "default"),
     "operation results": ("name", "node", "state", "problem"),

@@ -134,7 +134,7 @@ def write(
     elif form == "csv":
         _csv(rows if rows is not None else [value], columns, out, terminal, with_titles=with_titles)
     elif rows is not None:
-        rows = [_mark_later_size(_mark_stale(_mark_stale_copy(row))) for row in rows]
+        rows = [_format_quota(_mark_later_size(_mark_stale(_mark_stale_copy(row)))) for row in rows]
         _table(rows, columns or _scalar_columns(rows), out, terminal, may_drop=may_drop)
     else:
         _write_fields(_drop_message_parts(_mark_later_size(_mark_stale(value))), out, terminal)
@@ -193,6 +193,15 @@ def _mark_later_size(value: Any) -> Any:
         if name in value and (present := marked.pop(f"running_{name}", None)) is not None:
             marked[name] = f"{format_cell(name, present)} ({format_cell(name, value[name])} after reboot)"
     return marked
+
+
+def _format_quota(row: Any) -> Any:
+    """Format the amounts in a line of a quota, whose unit is a field of its own."""
+    if not isinstance(row, dict) or not {"unit", "limit", "used", "free"} <= row.keys():
+        return row
+    ending = "_bytes" if row["unit"] == "bytes" else ""
+    amounts = {name: format_cell(name + ending, row[name]) for name in ("limit", "used", "free")}
+    return row | amounts | {"limit": amounts["limit"] or "unlimited"}
 
 
 def _is_unicode(out: IO[str]) -> bool:

@@ -54,3 +54,4 @@ class Counters(msgspec.Struct, frozen=True, kw_only=True):
     written_bytes: int
     received_bytes: int
     sent_bytes: int
+    interfaces: tuple[tuple[str, int, int], ...] = ()  # of a VM: each tap device, with the bytes received and sent

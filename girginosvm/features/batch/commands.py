@@ -80,6 +80,7 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         try:
             with tx.savepoint(), tx.as_version(self.single.action.levels.index(_LEVEL) + 1):
                 started = self.for_vm(vm).apply(tx)
+                tx.check_changes(self)
         except Problem as problem:
             row |= {"state": "failed", "problem_code": problem.code, "problem": problem.detail}
             row |= {

@@ -14,7 +14,13 @@ from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.schedule import legacy, service
 from girginosvm.features.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.schedule.records import StoredSchedule
-from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, is_in_one_pool, plan_snapshot, supports_snapshots
+from girginosvm.features.snapshot.commands import (
+    MAX_SNAPSHOTS,
+    CreateSnapshot,
+    is_in_one_pool,
+    plan_snapshot,
+    supports_snapshots,
+)
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
@@ -185,7 +191,10 @@ def _start(tx: Tx, schedule: StoredSchedule, vm: Vm) -> str:
     if schedule.action == "snapshot":
         task = plan_snapshot(tx, tasks.get_own_vm(tx, vm.id))
         task = msgspec.structs.replace(task, schedule=schedule.id, keep=schedule.keep)
-        return tasks.start_task(tx, vm, task).operation
+        with tx.savepoint():
+            operation = tasks.start_task(tx, vm, task).operation
+            tx.check_changes(CreateSnapshot(vm=vm.id))  # a quota applies as if a user had asked
+        return operation
     if vm.deletion or (tasks.kept_power(tx, vm) == "on") == (schedule.action == "start"):
         return ""
     commands: dict[str, type[StartVm | StopVm | RebootVm]] = {"start": StartVm, "stop": StopVm, "reboot": RebootVm}

@@ -16,7 +16,8 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ``iso`` is the ID of the image in the VM's drive. ``instance`` counts how often cloud-init was told to run again;
     ``network_only`` says that the last time was for the network only. ``plan`` names the plan that gave the VM its
     size. ``is_clone`` says that its user-data was written for another VM. ``has_reset_hook`` says that the
-    last reset of the network keeps the user-data. Only feature level 3 and later store these two, and ``watchdog``.
+    last reset of the network keeps the user-data. ``throttled_mbit_s`` is the speed of a VM that has used up its
+    traffic, or 0. Only feature level 3 and later store these three, and ``watchdog``.
     """
 
     limits: Limits = Limits()
@@ -30,6 +31,13 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_clone: bool = False
     has_reset_hook: bool = False
     watchdog: bool = False
+    throttled_mbit_s: int = 0
+
+    @property
+    def effective_limits(self) -> Limits:
+        """The limits that the guest gets: its own, with the lower speed if it has used up its traffic."""
+        speeds = filter(None, (self.limits.network_mbit_s, self.throttled_mbit_s))
+        return msgspec.structs.replace(self.limits, network_mbit_s=min(speeds, default=0))
 
 
 def decode_options(text: str | None) -> VmOptions:
@@ -50,7 +58,7 @@ def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
 
 def _without_level_3(tx: Tx, options: VmOptions) -> VmOptions:
     """Leave out what feature level 2 does not store, also for a VM that comes from a cluster with a higher level."""
-    return msgspec.structs.replace(options, is_clone=False, has_reset_hook=False, watchdog=False)
+    return msgspec.structs.replace(options, is_clone=False, has_reset_hook=False, watchdog=False, throttled_mbit_s=0)
 
 
 @since(level=3, before=_without_level_3)

@@ -217,5 +217,6 @@ class FakeUsage:
                     written_bytes=now_ms * percent * 20,
                     received_bytes=now_ms * percent * 5,
                     sent_bytes=now_ms * percent * 10,
+                    interfaces=tuple((nic.tap, now_ms * percent * 5, now_ms * percent * 10) for nic in domain.nics),
                 )
         return counters

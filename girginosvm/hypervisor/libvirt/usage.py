@@ -43,7 +43,7 @@ def _read(connection: Any) -> dict[str, Counters]:
     }
 
 
-def _counters(values: dict[str, int]) -> Counters:
+def _counters(values: dict[str, Any]) -> Counters:
     def total(kind: str, name: str) -> int:
         return sum(values.get(f"{kind}.{number}.{name}", 0) for number in range(values.get(f"{kind}.count", 0)))
 
@@ -59,4 +59,9 @@ def _counters(values: dict[str, int]) -> Counters:
         written_bytes=total("block", "wr.bytes"),
         received_bytes=total("net", "rx.bytes"),
         sent_bytes=total("net", "tx.bytes"),
+        interfaces=tuple(
+            (values[f"net.{number}.name"], values[f"net.{number}.rx.bytes"], values[f"net.{number}.tx.bytes"])
+            for number in range(values.get("net.count", 0))
+            if f"net.{number}.rx.bytes" in values and f"net.{number}.tx.bytes" in values
+        ),
     )

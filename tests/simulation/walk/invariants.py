@@ -7,6 +7,7 @@ from pathlib import Path
 
 from girginosvm.core.parsing.units import GIB, MIB
 from tests.support.fake_network import answered_addresses
+from tests.support.usage_records import check_usage
 
 
 def running_operations(cluster):
@@ -25,6 +26,7 @@ def find_violations(cluster):
     )
     violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
     violations += _check_leases(cluster)
+    check_usage(cluster.engine.reader)
     violations += [f"pools: {pool.problem}" for pool in cluster.list("ListPools") if pool.problem]
     violations += [f"volumes: {d.path} is not deleted" for d in cluster.list("ListDisks") if d.state == "deleting"]
     changes = cluster.engine.rows("SELECT * FROM disk_change")

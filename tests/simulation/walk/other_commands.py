@@ -40,6 +40,8 @@ LEFT_OUT = {
     },
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
     "alerts only tell of what is in the database": {"alert"},
+    "it only refuses commands; the walk checks the use that it counts": {"quota"},
+    "no walk lasts the 15 minutes until a report of traffic; see test_traffic.py": {"usage"},
     "it only reports the health of disks": {"storage_health"},
     "it only sends alerts; tests/unit/features/alert_channel has it": {"alert_channel"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},

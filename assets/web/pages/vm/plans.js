@@ -5,6 +5,7 @@ import { toast } from "../../components/toast.js";
 import { mebibytes, number, t } from "../../i18n.js";
 import { reloadSoon } from "../../store.js";
 import { changeButton, showFailure } from "./vm_dialog.js";
+import { changePlanTraffic } from "./vm_traffic.js";
 
 export const LIMITS = ["disk_iops", "disk_mib_s", "network_mbit_s"];
 
@@ -49,6 +50,7 @@ export function planLine(plan) {
       { class: "grow secondary" },
       [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan)].filter(Boolean).join(" · "),
     ),
+    changeButton(t("tab.traffic"), "plan.change", () => changePlanTraffic(plan), plan.name),
     changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
   );
 }

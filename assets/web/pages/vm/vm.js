@@ -27,6 +27,7 @@ import { schedulesTab } from "./vm_schedules.js";
 import { changeSettings, cloneVm } from "./vm_settings.js";
 import { snapshotsTab } from "./vm_snapshots.js";
 import { adoptedNote, disksTab, eventsTab, networkTab, summaryTab } from "./vm_tabs.js";
+import { trafficTab } from "./vm_traffic.js";
 
 const TABS = [
   "summary",
@@ -35,6 +36,7 @@ const TABS = [
   "graphs",
   "disks",
   "network",
+  "traffic",
   "firewall",
   "snapshots",
   "backups",
@@ -46,13 +48,14 @@ const VIEWS = {
   console: consoleTab,
   serial: serialOutput,
   graphs: (id, currentVm) => graphs(power.path({ id }), "h3", () => currentVm() && presentMemory(currentVm())),
+  traffic: trafficTab,
   snapshots: snapshotsTab,
   backups: backupsTab,
   schedules: schedulesTab,
   history: eventsTab,
 };
 const CONSOLE_TABS = ["console", "serial"];
-const MANAGED_TABS = ["console", "graphs", "firewall", "snapshots", "backups", "schedules"];
+const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "schedules"];
 const FULL_WIDTH_TABS = ["console", "firewall"];
 // These can change without an event about the VM.
 const QUIET_TABLES = ["vm_restart", "snapshot"];

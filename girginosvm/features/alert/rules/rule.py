@@ -72,11 +72,12 @@ class Rule(msgspec.Struct, frozen=True, kw_only=True):
     overview: str  # the command that lists all objects with this problem
     interval_s: int = 0  # between two evaluations; 0 for a rule that reads so little that it can run in every pass
     limit: int = MAX_NODES  # of its alerts; further causes share one
+    is_enabled: bool = True  # unless a user changes that
 
     @property
     def defaults(self) -> RuleSettings:
         """The settings that it has unless a user changes them."""
-        return RuleSettings(enabled=True, delay_ms=self.delay_s * 1000, severity=self.severity)
+        return RuleSettings(enabled=self.is_enabled, delay_ms=self.delay_s * 1000, severity=self.severity)
 
 
 def command(text: str) -> Message:

@@ -230,7 +230,7 @@ class StepExecutor:
             serial_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.serial")),
             vnc_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.vnc")),
             title=vm.name,
-            limits=vm.options.limits,
+            limits=vm.options.effective_limits,
             iso=iso,
             boots_iso=vm.options.boots_iso,
             secure_boot=vm.options.secure_boot,

@@ -1,0 +1,65 @@
+// What a customer or project has used in a month.
+import { h } from "../../components/dom.js";
+import { errorBox } from "../../components/forms/dialog.js";
+import { selectInput } from "../../components/forms/fields.js";
+import { get } from "../../http.js";
+import { bytes, loadTexts, number, t } from "../../i18n.js";
+import { figures, periodName } from "./figures.js";
+
+await loadTexts("usage");
+
+const MONTH_COUNT = 13;
+const MAX_ROWS = 200;
+const HOURS = ["hours", "running_hours", "vcpu_hours", "memory_gb_hours", "disk_gb_hours", "address_hours"];
+
+/** The month that is `offset` months after the present one, such as 2027-01. */
+function month(offset) {
+  const now = new Date();
+  return new Date(Date.UTC(now.getUTCFullYear(), now.getUTCMonth() + offset)).toISOString().slice(0, 7);
+}
+
+function cells(row) {
+  const note = row.kind === "vm" ? row.plan : t(`usage.kind.${row.kind}`);
+  const hours = { ...row, disk_gb_hours: row.disk_gb_hours + row.snapshot_gb_hours + row.backup_gb_hours };
+  return [
+    [row.name, note && h("span", { class: "muted" }, ` · ${note}`)],
+    ...HOURS.map((name) => number(hours[name], 1)),
+    bytes(row.received_bytes),
+    bytes(row.sent_bytes),
+  ];
+}
+
+/** `owner` is {customer: ID} or {project: ID}, and `name` its name. Returns {element}. */
+export function usageSection(owner, name) {
+  const error = errorBox();
+  const body = h("div", {}, h("p", { class: "muted pad" }, t("loading")));
+  const offsets = Array.from({ length: MONTH_COUNT }, (_, n) => String(-n));
+  const choice = selectInput("usage-month", offsets, (offset) => periodName(month(Number(offset))), {
+    "aria-label": t("usage.month"),
+    onchange: (event) => load(Number(event.target.value)),
+  });
+  let lastRequest = 0;
+
+  async function load(offset) {
+    const request = (lastRequest += 1);
+    const period = { from: month(offset), to: month(offset + 1) };
+    const query = new URLSearchParams({ ...owner, ...period, sort: "name", limit: MAX_ROWS });
+    const answer = await get(`/v1/usage?${query}`).catch((problem) => problem);
+    if (request !== lastRequest) return;
+    error.clear();
+    body.replaceChildren();
+    if (answer instanceof Error) return error.show(answer);
+    if (!answer.items.length) return body.append(h("p", { class: "muted pad" }, t("usage.none")));
+    const titles = [t("usage.object"), ...[...HOURS, "received", "sent"].map((column) => t(`usage.col.${column}`))];
+    const line = `girginosvm usage list --${Object.keys(owner)[0]} ${name} --from ${period.from} --to ${period.to}`;
+    const note = t(answer.next ? "usage.more" : "usage.export", { n: MAX_ROWS });
+    body.append(
+      figures(t("usage"), titles, answer.items.map(cells)),
+      h("p", { class: "muted small pad" }, note, " ", h("span", { class: "mono" }, `${line} --format csv`)),
+    );
+  }
+
+  load(0);
+  const head = h("div", { class: "section-head with-button" }, h("h3", {}, t("usage")), choice);
+  return { element: h("section", { class: "section usage" }, head, error.box, body) };
+}

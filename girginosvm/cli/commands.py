@@ -51,6 +51,13 @@ class CliCommand(TypedDict, total=False):
     preview_path: str  # shows what a destructive command affects
 
 
+_SIGNING_KEY: Final[CommandField] = {
+    "name": "signing_key",
+    "flag": "signing-key",
+    "help": "File with the private key. If it is missing, it is created, with its public key beside it.",
+    "type": "str",
+    "required": True,
+}
 # Commands that belong to no feature and need no server.
 LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
     {
@@ -141,13 +148,32 @@ LOCAL_COMMANDS: Final[tuple[CliCommand, ...]] = (
         "examples": ["girginosvm image catalogue /srv/images --signing-key /root/mirror.key"],
         "fields": [
             {"name": "directory", "flag": "directory", "help": "The mirror.", "type": "str", "required": True},
+            _SIGNING_KEY,
+        ],
+    },
+    {
+        "name": "module sign",
+        "kind": "local",
+        "summary": "Write and sign a licence, as its vendor",
+        "doc": "`girginosvm membership status` shows the ID of a cluster.",
+        "positionals": ["module"],
+        "examples": ["girginosvm module sign ha-vm --signing-key vendor.key --cluster ID --expires 2030-12-31"],
+        "fields": [
             {
-                "name": "signing_key",
-                "flag": "signing-key",
-                "help": "File with the private key. If it is missing, it is created, with its public key beside it.",
+                "name": "module",
+                "flag": "module",
+                "help": "The module.",
                 "type": "str",
                 "required": True,
+                "choices": ["ha-vm", "live-migrate", "ipam", "dcim", "vpc", "converter"],
             },
+            _SIGNING_KEY,
+            {"name": "cluster", "flag": "cluster", "help": "ID of the cluster.", "type": "str", "required": True},
+            {"name": "expires", "flag": "expires", "help": "The last day, in UTC.", "type": "str", "required": True},
+            {"name": "starts", "flag": "starts", "help": "The first day; empty: today.", "type": "str", "default": ""},
+            {"name": "nodes", "flag": "nodes", "help": "Number of nodes; 0: any.", "type": "int", "default": 0},
+            {"name": "licensee", "flag": "licensee", "help": "Who has bought it.", "type": "str", "default": ""},
+            {"name": "file", "flag": "file", "help": "File to write; empty: MODULE.lic.", "type": "str", "default": ""},
         ],
     },
     {

@@ -129,10 +129,14 @@ class CommandLine:
             case "image catalogue":
                 from pathlib import Path
 
-                from girginosvm.cli.catalogue import write_catalogue  # imports cryptography
+                from girginosvm.cli.signing.catalogue import write_catalogue  # imports cryptography
 
                 paths = (Path(invocation.values[name]).expanduser() for name in ("directory", "signing_key"))
                 self._console.print_result(write_catalogue(*paths), invocation)
+            case "module sign":
+                from girginosvm.cli.signing.licence import write_licence  # imports cryptography
+
+                self._console.print_result(write_licence(invocation.values), invocation)
             case "doctor bundle":
                 from girginosvm.cli.diagnostics import support_bundle  # imports half of the product
 
@@ -217,6 +221,9 @@ class CommandLine:
             lines = value["user_data"].splitlines()
             shown = map(output.escape_control_characters, lines) if self._console.stdout_is_tty else lines
             self._console.stdout.writelines(f"{line}\n" for line in shown)
+            return 0
+        if command["name"] == "rdns zone" and invocation.is_table:  # as a file, for a name server
+            self._console.stdout.writelines(f"{record}\n" for record in value["records"])
             return 0
         if command["name"] == "node list" and invocation.is_table and not invocation.values.get("fields"):
             table_additions.add_memory_in_use(value["items"], client)

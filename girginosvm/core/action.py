@@ -83,6 +83,8 @@ class Command(Request, frozen=True, kw_only=True):
     """
 
     idempotent: ClassVar[bool] = True
+    # The field that takes a file. In REST, the body may be that file instead of the JSON object of the fields.
+    body_field: ClassVar[str] = ""
 
     def validate(self) -> None:
         """Raise ``Invalid`` for values that must not enter the log.

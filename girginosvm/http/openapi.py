@@ -195,6 +195,8 @@ def _operation(
         operation["requestBody"] = {"required": True, "content": _BINARY}
     elif other_fields:
         operation["requestBody"] = _body(schema, other_fields)
+        if getattr(kind, "body_field", ""):
+            operation["requestBody"]["content"] |= _BINARY
     parameters += _headers(kind)
     if parameters:
         operation["parameters"] = parameters

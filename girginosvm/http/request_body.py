@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import codecs
+import contextlib
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
+import msgspec
 from aiohttp import web
 
 from girginosvm.core.errors import Invalid, Unavailable, field_error
+from girginosvm.core.parsing.text import decode_text
 from girginosvm.core.texts.phrases import phrase
 
 MAX_BYTES: Final = 1024 * 1024
@@ -31,7 +34,27 @@ async def read_json(
     It must arrive within 30 s and have at most ``limit`` bytes. With ``check_start``, at most ``checked_limit`` bytes
     are allowed: the function is called with the first ``limit`` bytes before the rest is read.
     """
-    maximum = checked_limit if check_start is not None else limit
+    data = await _read_bytes(request, limit, checked_limit if check_start is not None else limit, check_start)
+    return _check_encoding(request, data) if data else b""
+
+
+async def read_json_or_file(request: web.Request, file_field: str, fields: Collection[str]) -> bytes:
+    """Return a JSON object of ``fields``. Any other body is a text file, and becomes the value of ``file_field``.
+
+    The Content-Type does not count, since `curl --data-binary @FILE` sends that of a form.
+    """
+    data = await _read_bytes(request, MAX_BYTES, MAX_BYTES, None)
+    with contextlib.suppress(ValueError, RecursionError, msgspec.MsgspecError):
+        if all(name in fields for name in msgspec.json.decode(data or b"{}", type=dict[str, msgspec.Raw])):
+            return data
+    try:
+        return msgspec.json.encode({file_field: decode_text(data)})
+    except ValueError as error:
+        detail = phrase("{reason}", reason=error)
+        raise Invalid("body-invalid", detail, errors=(field_error(f"/{file_field}", detail),)) from error
+
+
+async def _read_bytes(request: web.Request, limit: int, maximum: int, check_start: CheckStart | None) -> bytes:
     if (request.content_length or 0) > maximum:
         raise _too_large(maximum)
     reject_compressed(request)
@@ -41,7 +64,7 @@ async def read_json(
     )
     if len(data) > maximum:
         raise _too_large(maximum)
-    return _check_encoding(request, data) if data else b""
+    return data
 
 
 def reject_compressed(request: web.Request) -> None:

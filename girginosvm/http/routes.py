@@ -114,7 +114,11 @@ class Routes:
         actor = _actor(await self._authenticate(request, kind))
         access.authorize(actor, kind.action.permission)  # before reading the body, which may be large
         decode.reject_query(request.query)
-        command = decode.decode_body(kind, request.match_info, await request_body.read_json(request))
+        if kind.body_field:
+            body = await request_body.read_json_or_file(request, kind.body_field, kind.__struct_encode_fields__)
+        else:
+            body = await request_body.read_json(request)
+        command = decode.decode_body(kind, request.match_info, body)
         precondition = self._precondition(request, kind)
         key, reason = idempotency_key(request, kind), change_reason(request)
         result = await self._backend.command(

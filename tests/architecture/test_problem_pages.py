@@ -20,7 +20,7 @@ from girginosvm.features.registry import REGISTRY
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # Expressions that compute a problem code, by file, with the codes that they can have. Others fail the test.
 COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
-    ("cli/catalogue.py", "problem.code"): [],
+    ("cli/signing/catalogue.py", "problem.code"): [],
     ("cli/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
     ("features/update/bundles.py", "error.code"): [],
     ("features/disk_change/handlers.py", "row['problem_code']"): [],

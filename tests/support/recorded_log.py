@@ -71,6 +71,7 @@ from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
+from tests.support.recorded_offers import record_offers
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_portal import record_portal
 from tests.support.recorded_processors import record_processors
@@ -105,6 +106,7 @@ def record_log(engine: Engine) -> None:
         record_vm_changes,
         record_guest_probes,
         record_scripts,
+        record_offers,
         record_usage,
         record_storage_health,
         record_alerts,

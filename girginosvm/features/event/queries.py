@@ -116,6 +116,13 @@ def events_from(
     return [((row.log_index, row.number), event) for row, event in zip(rows, _to_events(reader, rows), strict=True)]
 
 
+def events_about(reader: Reader, resource: str, request: ListQuery) -> Events:
+    """Return a page of the events about one kind of object, which every role may read."""
+    sql = "SELECT *, log_index AS created_index FROM event WHERE noun = ?"
+    rows, next_cursor = load_page(_StoredEvent, reader, sql, COLUMNS, request, sql_params=(resource,))
+    return Events(list(visible_events(_to_events(reader, rows), reader.role)), next_cursor, reader.applied_index)
+
+
 @action(
     "GET /v1/events", cli="event list", permission="event.read", summary="List events, oldest first", response=Events
 )

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.firewall import commands, groups, queries, schema, service
+from girginosvm.features.firewall import commands, enforcement, groups, queries, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -36,13 +36,17 @@ MANIFEST: Final = Feature(
         groups.ShowGroup,
         groups.SetGroup,
         groups.RemoveGroup,
+        enforcement.EnforceGroup,
+        enforcement.ReleaseGroup,
     ),
     schema=schema.CHANGES,
+    admin_permissions=("firewall.enforce",),
     holdings=(
         Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND),
         Holding("firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
         Holding("connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
         Holding("security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),  # made from the firewall
+        Holding("enforced_group", customer=Delete()),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,
@@ -54,6 +58,8 @@ MANIFEST: Final = Feature(
         "vm.firewall-expired": "the new firewall rules of VM {name} were not confirmed; the earlier ones apply again",
         "vm.firewall-failed": "the firewall of VM {name} is not in force: {why}",
         "group.set": "the rules of security group {name} were set",
+        "group.enforced": "security group {name} is enforced for customers",
+        "group.released": "security group {name} is no longer enforced",
         "group.removed": "security group {name} was deleted",
     },
 )

@@ -1,10 +1,10 @@
-"""Puts together all rules that apply to an interface: those of the VM, of its groups, and the defaults."""
+"""Puts together all rules of an interface: the enforced ones, those of the VM and its groups, and the defaults."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
 from functools import cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from girginosvm.core.host.address_ranges import collapse, contains
 from girginosvm.core.host.network_types import PacketRule
@@ -17,6 +17,10 @@ from girginosvm.state.reader import Reader
 
 Rules = tuple[FirewallRule, ...]
 T = TypeVar("T")
+ENFORCED_PREFIX: Final = "enforced:"
+_ENFORCED_GROUPS: Final = """
+SELECT name FROM enforced_group WHERE customer IN ('', ?) GROUP BY name HAVING min(applies) ORDER BY name"""
+_CUSTOMER_OF_VM: Final = "SELECT customer FROM vm JOIN project ON project.name = vm.project WHERE vm.id = ?"
 
 
 class _Name(NamedTuple):
@@ -55,28 +59,38 @@ class EffectiveRules:
         self._group_rules = cache(self._load_group_rules)
         self._node_addresses = cache(lambda: all_node_addresses(reader))
         self._addresses = cache(self._load_addresses)
+        self._enforced_for = cache(lambda customer: tuple(reader.column(_ENFORCED_GROUPS, (customer,))))
+        self._has_enforced = cache(lambda: reader.one("SELECT 1 FROM enforced_group LIMIT 1") is not None)
         self.for_host = cache(self._for_host)
 
-    def with_origins(self, policy: FirewallPolicy) -> list[tuple[str, FirewallRule]]:
-        """Return each rule of a policy with its origin: ``vm``, ``group:NAME`` or ``default``."""
-        return [(origin, rule) for origin, rules in self._sections(policy) for rule in rules]
+    def enforced_groups(self, vm: str) -> tuple[str, ...]:
+        """Return the names of the security groups whose rules come before those of a VM, because of its customer."""
+        customer = self._has_enforced() and self._reader.value(_CUSTOMER_OF_VM, (vm,))
+        return self._enforced_for(customer) if customer else ()
+
+    def with_origins(self, policy: FirewallPolicy, enforced: tuple[str, ...]) -> list[tuple[str, FirewallRule]]:
+        """Return each rule with its origin: ``enforced:NAME``, ``vm``, ``group:NAME`` or ``default``."""
+        return [(origin, rule) for origin, rules in self._sections(policy, enforced) for rule in rules]
 
     def remote_addresses(self, rule: FirewallRule, network: str) -> list[str]:
         """Return the addresses and networks that the source or destination of a rule stands for in a network."""
         return _expand(rule, lambda name: self._addresses(name, network))
 
-    def _sections(self, policy: FirewallPolicy) -> list[tuple[str, Rules]]:
+    def _sections(self, policy: FirewallPolicy, enforced: tuple[str, ...]) -> list[tuple[str, Rules]]:
         defaults = FirewallRule(action=policy.default_in), FirewallRule(direction="out", action=policy.default_out)
         groups = [(GROUP_PREFIX + name, self._group_rules(name)) for name in policy.groups]
-        return [("vm", policy.rules), *groups, ("default", defaults)]
+        first = [(ENFORCED_PREFIX + name, self._group_rules(name)) for name in enforced]
+        return [*first, ("vm", policy.rules), *groups, ("default", defaults)]
 
     def _load_group_rules(self, name: str) -> Rules:
         group = group_named(self._reader, name)
         return group.rules if group else ()
 
-    def _for_host(self, policy: FirewallPolicy, network: str) -> tuple[tuple[PacketRule, ...], tuple[int, ...]]:
+    def _for_host(
+        self, policy: FirewallPolicy, enforced: tuple[str, ...], network: str
+    ) -> tuple[tuple[PacketRule, ...], tuple[int, ...]]:
         """Return the rules of ``with_origins`` as a host needs them in this network, and ``FirewallSpec.sections``."""
-        sections = [self._section_for_host(rules, network) for _, rules in self._sections(policy)]
+        sections = [self._section_for_host(rules, network) for _, rules in self._sections(policy, enforced)]
         return sum(sections, ()), tuple(map(len, sections[:-1]))
 
     def _section_for_host(self, rules: Rules, network: str) -> tuple[PacketRule, ...]:

@@ -23,12 +23,16 @@ GroupRef = Annotated[NameOrId, field("Security group, by name or ID.", resource=
 
 
 class SecurityGroup(msgspec.Struct, frozen=True):
-    """A security group, with the names of its VMs."""
+    """A security group, with the names of its VMs. ``enforced``: its rules come first on the VMs of customers: of those
+    in ``enforced_only``, or else of all but those in ``enforced_except``."""
 
     id: str
     name: str
     vms: list[str]
     rules: tuple[FirewallRule, ...]
+    enforced: bool = False
+    enforced_only: list[str] = []
+    enforced_except: list[str] = []
 
 
 class SecurityGroups(msgspec.Struct, frozen=True):
@@ -45,7 +49,8 @@ def find_id(reader: Reader, text: str) -> str | None:
     return group
 
 
-def _get_group(db: Database, group: str) -> StoredGroup:
+def get_group(db: Database, group: str) -> StoredGroup:
+    """Return the security group with this ID. Raises NotFound ``group-missing``."""
     found = db.load_one(StoredGroup, "SELECT * FROM security_group WHERE id = ?", (group,))
     if found is None:
         raise NotFound("group-missing", phrase("there is no security group {group}", group=group))
@@ -64,9 +69,16 @@ def _uses(db: Database, name: str) -> list[_Use]:
     return db.load(_Use, sql + " ORDER BY vm.name, vm.id", (name,))
 
 
-def _to_response(reader: Reader, group: StoredGroup) -> SecurityGroup:
-    members = [use.vm_name for use in _uses(reader, group.name) if use.is_member]
-    return SecurityGroup(group.id, group.name, members, group.rules)
+def to_response(db: Database, group: StoredGroup) -> SecurityGroup:
+    """Return a group as the API shows it."""
+    members = [use.vm_name for use in _uses(db, group.name) if use.is_member]
+    sql = "SELECT c.name FROM enforced_group e JOIN customer c ON c.id = e.customer WHERE e.name = ? AND applies = ?"
+    only, exempt = (db.column(f"{sql} ORDER BY c.name", (group.name, applies)) for applies in (1, 0))
+    return SecurityGroup(group.id, group.name, members, group.rules, _is_enforced(db, group.name), only, exempt)
+
+
+def _is_enforced(db: Database, name: str) -> bool:
+    return db.one("SELECT 1 FROM enforced_group WHERE name = ? LIMIT 1", (name,)) is not None
 
 
 @action(
@@ -82,7 +94,7 @@ class ListGroups(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> SecurityGroups:
         columns = {"id": "id", "name": "name"}
         groups, cursor = load_page(StoredGroup, reader, "SELECT * FROM security_group", columns, self)
-        return SecurityGroups([_to_response(reader, group) for group in groups], cursor, reader.applied_index)
+        return SecurityGroups([to_response(reader, group) for group in groups], cursor, reader.applied_index)
 
 
 @action(
@@ -99,7 +111,7 @@ class ShowGroup(Query, frozen=True, kw_only=True):
     group: GroupRef
 
     def fetch(self, reader: Reader) -> SecurityGroup:
-        return _to_response(reader, _get_group(reader, self.group))
+        return to_response(reader, get_group(reader, self.group))
 
 
 @action(
@@ -158,7 +170,10 @@ class RemoveGroup(Command, frozen=True, kw_only=True):
     group: GroupRef
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        name = _get_group(tx, self.group).name
+        name = get_group(tx, self.group).name
+        if _is_enforced(tx, name):
+            detail = phrase("cannot delete security group {name}: it is enforced for customers", name=name)
+            raise InUse("group-in-use", detail, hint=f"girginosvm fw group release {name}")
         tx.execute("DELETE FROM security_group WHERE id = ?", (self.group,))
         others = tx.load(StoredGroup, "SELECT * FROM security_group WHERE instr(rules, ?) ORDER BY id", (name,))
         users = [f"VM {use.vm_name}" for use in _uses(tx, name)]

@@ -85,7 +85,8 @@ async def show_firewall(context: NodeContext, request: ShowFirewall, actor: Acto
 
 def _load(reader: Reader, context: NodeContext, vm: str) -> tuple[str, Firewall]:
     stored, now_ms = service.get_firewall(reader, vm), context.log_clock.now_ms(reader.log_time_ms)
-    policy = stored.policy_at(now_ms)
+    policy, effective = stored.policy_at(now_ms), EffectiveRules(reader)
+    rules = effective.with_origins(policy, effective.enforced_groups(vm))
     sql = "SELECT problem FROM firewall_found WHERE vm = ? AND revision = ? AND problem <> ''"
     problem = reader.value(sql, (vm, stored.revision)) or ""
     return stored.node, Firewall(
@@ -97,7 +98,7 @@ def _load(reader: Reader, context: NodeContext, vm: str) -> tuple[str, Firewall]
         confirm_by=rfc3339(stored.expires_at_ms) if stored.expires_at_ms > now_ms else "",
         problem=problem,
         policy=policy,
-        rules=[_effective_rule(index, *pair) for index, pair in enumerate(EffectiveRules(reader).with_origins(policy))],
+        rules=[_effective_rule(index, *pair) for index, pair in enumerate(rules)],
         observed_rules=[],
     )
 

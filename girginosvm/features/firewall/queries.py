@@ -20,8 +20,9 @@ from girginosvm.state.reader import Reader
 
 
 class EffectiveRule(msgspec.Struct, frozen=True, kw_only=True):
-    """A rule that applies to a VM. ``origin``: `vm`, `group:NAME` or `default`. ``remote``: its source or destination.
-    ``packets`` that it has decided since it was written: one for each accepted connection. Null: it is not in force."""
+    """A rule that applies to a VM. ``origin``: `enforced:NAME`, `vm`, `group:NAME` or `default`. ``remote``: its
+    source or destination. ``packets`` that it has decided since it was written: one for each accepted connection. Null:
+    it is not in force."""
 
     number: int
     direction: str
@@ -127,7 +128,9 @@ class CheckPacket(Query, frozen=True, kw_only=True):
         effective = EffectiveRules(reader)
         return next(
             PacketVerdict(rule.action == "accept", number, origin)
-            for number, (origin, rule) in enumerate(effective.with_origins(policy), 1)
+            for number, (origin, rule) in enumerate(
+                effective.with_origins(policy, effective.enforced_groups(self.vm)), 1
+            )
             if self._has_service(rule)
             and (not rule.remote or contains(effective.remote_addresses(rule, nic.network.id), remote))
         )

@@ -64,6 +64,8 @@ class FirewallReconciler:
     watched_tables = (
         "firewall",
         "security_group",
+        "enforced_group",
+        "project",
         "network",
         "vm",
         "vm_nic",
@@ -195,14 +197,15 @@ class FirewallReconciler:
         filters = dict.fromkeys(self._context.selftest_filters, SELFTEST_VM)
         for nic in nics:
             firewall, network, spec = firewalls.get(nic.vm, NO_FIREWALL), nic.network, None
-            if (policy := firewall.policy_at(now_ms)) != OPEN:
-                (rules, sections), adopts = effective.for_host(policy, network.id), nic.vm in self._adopts_until_ms
+            policy, enforced = firewall.policy_at(now_ms), effective.enforced_groups(nic.vm)
+            if policy != OPEN or enforced:
+                rules, sections = effective.for_host(policy, enforced, network.id)
                 spec = FirewallSpec(
                     rules,
                     network.bridge,
                     network.number,
                     network.kind == "vpc",
-                    adopts,
+                    nic.vm in self._adopts_until_ms,
                     sections,
                     network.kind == "routed",
                 )

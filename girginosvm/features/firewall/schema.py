@@ -36,4 +36,14 @@ END;
         "CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n",
         level=3,
     ),
+    # The groups whose rules come first on the VMs of a customer. A customer's row overrides the one without a customer.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE enforced_group (
+  customer TEXT NOT NULL, name TEXT NOT NULL, applies INTEGER NOT NULL, PRIMARY KEY (customer, name)
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

@@ -101,7 +101,7 @@ def policy_without_groups(reader: Reader, vm: str) -> FirewallPolicy | None:
         return None
     policy, effective, nics = firewall.confirmed_policy, EffectiveRules(reader), interfaces_of(reader, vm)
     rules = []
-    for _, rule in effective.with_origins(policy)[:-2]:
+    for _, rule in effective.with_origins(policy, ())[:-2]:
         if not named_groups([rule]):
             rules.append(rule)
         elif found := [address for nic in nics for address in effective.remote_addresses(rule, nic.network.id)]:

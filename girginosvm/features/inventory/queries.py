@@ -8,6 +8,7 @@ import msgspec
 from girginosvm.core.action import ListQuery, StreamedQuery, action
 from girginosvm.features.customer.queries import ListCustomers, ListProjects
 from girginosvm.features.inventory.responses import Inventory, InventoryAddress, InventoryDisk, InventoryMember
+from girginosvm.features.module.queries import ListModules
 from girginosvm.features.network.queries import ListNetworks
 from girginosvm.features.node.queries import ListNodes
 from girginosvm.features.storage.queries import ListDisks, ListPools
@@ -56,6 +57,7 @@ class ShowInventory(StreamedQuery, frozen=True, kw_only=True):
             "nodes": _pages(reader, ListNodes),
             "pools": _pages(reader, ListPools),
             "networks": _pages(reader, ListNetworks),
+            "modules": ListModules().fetch(reader).items,
             "customers": _pages(reader, ListCustomers),
             "projects": _pages(reader, ListProjects),
             "vms": _pages(reader, ListVms),

@@ -3,6 +3,7 @@
 import msgspec
 
 from girginosvm.features.customer.responses import CustomerInfo, ProjectInfo
+from girginosvm.features.module.queries import Module
 from girginosvm.features.network.responses import Network
 from girginosvm.features.node.responses import Node
 from girginosvm.features.storage.responses import Pool, RetainedDisk
@@ -59,6 +60,7 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     nodes: list[Node]
     pools: list[Pool]
     networks: list[Network]
+    modules: list[Module]
     customers: list[CustomerInfo]
     projects: list[ProjectInfo]
     vms: list[Vm]

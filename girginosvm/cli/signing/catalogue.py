@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import os
 from pathlib import Path
 from typing import Any
 
 import msgspec
-from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from girginosvm.cli.errors import CliError, usage_error
+from girginosvm.cli.signing.keys import load_key, public_path
 from girginosvm.core.errors import Problem
 from girginosvm.hypervisor.storage.mirror_catalogue import Catalogue, CatalogueImage, parse_index
 from girginosvm.hypervisor.storage.qcow2 import read_header
@@ -32,14 +29,14 @@ def write_catalogue(directory: Path, key_path: Path) -> dict[str, Any]:
         images = tuple(_describe(file, before.get(file.name)) for file in sorted(directory.glob("*.qcow2")))
         if not images:
             raise usage_error(f"{directory} has no *.qcow2 file", "qemu-img convert -O qcow2 converts other formats")
-        key, text = _load_key(key_path), msgspec.json.format(msgspec.json.encode(Catalogue(images))) + b"\n"
+        key, text = load_key(key_path), msgspec.json.format(msgspec.json.encode(Catalogue(images))) + b"\n"
         index.write_bytes(text)
         (directory / "index.json.sig").write_bytes(base64.b64encode(key.sign(text)))
     except OSError as error:
         raise usage_error(f"cannot use {error.filename}: {error.strerror}") from error
     except Problem as problem:
         raise CliError("Invalid", problem.code, problem.detail) from problem
-    return {"images": [image.name for image in images], "image_trust_key": str(_public_path(key_path))}
+    return {"images": [image.name for image in images], "image_trust_key": str(public_path(key_path))}
 
 
 def _describe(path: Path, before: CatalogueImage | None) -> CatalogueImage:
@@ -54,24 +51,3 @@ def _describe(path: Path, before: CatalogueImage | None) -> CatalogueImage:
             raise CliError("Invalid", problem.code, f"{path.name}: {problem.detail}") from problem
         except msgspec.ValidationError as error:
             raise usage_error(f"{path.name}: the name of an image may have letters, digits and . _ -") from error
-
-
-def _public_path(key_path: Path) -> Path:
-    return key_path.with_name(f"{key_path.name.removesuffix('.key')}.pub")
-
-
-def _load_key(path: Path) -> Ed25519PrivateKey:
-    """Create the key if it is missing, and write its public key beside it."""
-    pem = serialization.Encoding.PEM
-    if not path.exists():
-        new = Ed25519PrivateKey.generate()
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            file.write(new.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
-    try:
-        key = serialization.load_pem_private_key(path.read_bytes(), None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
-        key = None
-    if not isinstance(key, Ed25519PrivateKey):
-        raise usage_error(f"{path} is no Ed25519 key in PEM format without a password", "name a new file to create one")
-    _public_path(path).write_bytes(key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo))
-    return key

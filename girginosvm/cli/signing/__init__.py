@@ -1,0 +1,1 @@
+"""Local commands that sign something with an Ed25519 key."""

@@ -1,0 +1,42 @@
+"""The commands that need a module. Only what a user adds needs one: failover, evacuation and repairs never do."""
+
+from __future__ import annotations
+
+from girginosvm.core.action import Command
+from girginosvm.core.licences import ModuleName
+from girginosvm.features.batch.commands import BatchCommand
+from girginosvm.features.ha.commands import CreateReplicas
+from girginosvm.features.ipam.reservations import ReserveAddress
+from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.module.service import require_module
+from girginosvm.features.network.commands import AddNetwork, ImportNetworks
+from girginosvm.features.network.vpc import CreateVpc
+from girginosvm.features.replica import service as replicas
+from girginosvm.state.tx import Tx
+
+
+def check_command(tx: Tx, command: Command) -> None:
+    """Raise NotLicensed if a user's command needs a module that is disabled or unlicensed."""
+    if (module := _needed_module(tx, command)) and not tx.actor.is_node and tx.actor.kind != "system":
+        require_module(tx, module)
+
+
+def _needed_module(tx: Tx, command: Command) -> ModuleName | None:
+    match command:
+        case CreateReplicas() if not replicas.uses_replicas(tx, command.vm):  # else it replaces a lost copy
+            return "ha-vm"
+        case MigrateVm() if (command.target or not command.pool) and _is_running(tx, command.vm):
+            return "live-migrate"
+        case BatchCommand() if command.single is MigrateVm:
+            return "live-migrate"
+        case CreateVpc() | AddNetwork(kind="vpc"):
+            return "vpc"
+        case AddNetwork() if command.cidr or command.cidr6 or command.addresses:
+            return "ipam"
+        case ImportNetworks() | ReserveAddress():
+            return "ipam"
+    return None
+
+
+def _is_running(tx: Tx, vm: str) -> bool:
+    return tx.one("SELECT 1 FROM vm WHERE id = ? AND power <> 'off'", (vm,)) is not None

@@ -1,0 +1,29 @@
+"""Says what the tenants of a customer may choose from."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, get_args
+
+from girginosvm.state.records import Database
+
+# Each kind is also the name of the table of its objects. The ID of a plan is its name.
+OfferKind = Literal["plan", "image", "network", "destination"]
+KINDS: Final[tuple[OfferKind, ...]] = get_args(OfferKind)
+
+
+def offered(db: Database, kind: OfferKind, customer: str) -> list[str]:
+    """Return the IDs of the objects that are offered to this customer: its own offers first, then the oldest."""
+    sql = "SELECT object FROM offer WHERE customer IN ('', ?) AND kind = ? ORDER BY customer DESC, created_index, id"
+    return list(dict.fromkeys(db.column(sql, (customer, kind))))
+
+
+def is_offered(db: Database, kind: OfferKind, object_id: str, customer: str) -> bool:
+    """Return whether the tenants of this customer may choose an object."""
+    sql = "SELECT 1 FROM offer WHERE kind = ? AND object = ? AND customer IN ('', ?) LIMIT 1"
+    return db.one(sql, (kind, object_id, customer)) is not None
+
+
+def name_of(db: Database, kind: OfferKind, object_id: str) -> str | None:
+    """Return the name of an object that can be offered, or None if it does not exist."""
+    name: str | None = db.value(f"SELECT name FROM {kind} WHERE {'name' if kind == 'plan' else 'id'} = ?", (object_id,))
+    return name

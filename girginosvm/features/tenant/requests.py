@@ -58,7 +58,7 @@ class ChangeTenant(AgentRequest, frozen=True, kw_only=True):
 @action(
     "POST /v1/customers/{customer}/sign-in-links",
     cli="customer sign-in-link",
-    permission="tenant.sign-in",
+    permission="tenant.link",
     summary="Create a link that signs a customer in to the portal",
     response=SignInLink,
     status=201,

@@ -28,6 +28,7 @@ class CheckedCode(msgspec.Struct, frozen=True, kw_only=True):
     recovery_hash: str = ""
 
 
+EnteredCode = Annotated[CheckedCode, field("The code of the second factor, as the agent has checked it.")]
 NO_CODE: Final = CheckedCode()
 
 
@@ -153,7 +154,7 @@ class RemoveTenantSecret(Command, frozen=True, kw_only=True):
 
     customer: Id
     user: Id
-    code: CheckedCode
+    code: EnteredCode
 
     def apply(self, tx: Tx) -> _Answer:
         service.check_sender(tx, self.customer, is_about_sign_in=True)

@@ -15,7 +15,7 @@ from girginosvm.features.auth.tokens import digest
 from girginosvm.features.tenant import service
 from girginosvm.features.tenant.fields import Id, OptionalHash, PasswordHash, RoleName
 from girginosvm.features.tenant.records import TenantUser, find_link, find_user_by_id, get_user
-from girginosvm.features.tenant.second_factor_commands import NO_CODE, CheckedCode, use_code
+from girginosvm.features.tenant.second_factor_commands import NO_CODE, EnteredCode, use_code
 from girginosvm.state.tx import Tx
 
 SESSION_DURATION_MS: Final = 8 * 3600 * 1000
@@ -77,7 +77,7 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
     checked: OptionalHash = ""
     link_hash: OptionalHash = ""
     password_hash: PasswordHash = ""
-    code: CheckedCode = NO_CODE
+    code: EnteredCode = NO_CODE
 
     def apply(self, tx: Tx) -> _Answer:
         user = find_user_by_id(tx, self.user)

@@ -63,6 +63,12 @@ CREATE TABLE backup_policy (
   next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
   expected_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT ''
 , deleted_before_ms INTEGER NOT NULL DEFAULT 0, inherited_index INTEGER NOT NULL DEFAULT 0) STRICT;
+CREATE TRIGGER usage_backup_run_added AFTER INSERT ON backup_run WHEN new.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_backup_run_deleted AFTER DELETE ON backup_run WHEN old.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', old.id) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE backup_run (
   vm TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, node TEXT NOT NULL, destination TEXT NOT NULL,
   policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, deadline_ms INTEGER NOT NULL, operation TEXT NOT NULL,
@@ -155,6 +161,15 @@ END;
 CREATE TRIGGER disk_change_released AFTER DELETE ON disk_change BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER usage_disk_change_added AFTER INSERT ON disk_change WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_change_changed AFTER UPDATE OF step ON disk_change WHEN new.step <> old.step BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_change_deleted AFTER DELETE ON disk_change WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE disk_change (
   vm TEXT NOT NULL, node TEXT NOT NULL, minor INTEGER NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
   step TEXT NOT NULL, volume INTEGER NOT NULL, pool TEXT NOT NULL, backing TEXT NOT NULL, size_bytes INTEGER NOT NULL,
@@ -167,6 +182,15 @@ CREATE TRIGGER disk_kept_booked AFTER INSERT ON disk_kept BEGIN
 END;
 CREATE TRIGGER disk_kept_freed AFTER DELETE ON disk_kept BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TRIGGER usage_disk_kept_added AFTER INSERT ON disk_kept WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('disk', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_kept_changed AFTER UPDATE OF project, size_bytes, deleting ON disk_kept WHEN new.project <> old.project OR new.size_bytes <> old.size_bytes OR new.deleting <> old.deleting BEGIN
+  INSERT INTO usage_change VALUES ('disk', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_kept_deleted AFTER DELETE ON disk_kept WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('disk', old.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE disk_kept (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, path TEXT NOT NULL, pool TEXT NOT NULL,
@@ -260,6 +284,15 @@ CREATE TABLE join_token (
 CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
 END;
+CREATE TRIGGER usage_lease_added AFTER INSERT ON lease WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_lease_changed AFTER UPDATE OF vm ON lease WHEN new.vm <> old.vm BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_lease_deleted AFTER DELETE ON lease WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE "lease" (
   network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, vm TEXT NOT NULL,
   nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, address, mac)
@@ -311,6 +344,15 @@ CREATE TRIGGER network_gone AFTER DELETE ON network BEGIN
 END;
 CREATE TRIGGER pin_network_deleted AFTER DELETE ON network BEGIN
   DELETE FROM pin WHERE network = old.id;
+END;
+CREATE TRIGGER usage_network_added AFTER INSERT ON network WHEN new.kind = 'vpc' BEGIN
+  INSERT INTO usage_change VALUES ('vpc', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_network_changed AFTER UPDATE OF name, project ON network WHEN new.name <> old.name OR new.project <> old.project BEGIN
+  INSERT INTO usage_change VALUES ('vpc', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_network_deleted AFTER DELETE ON network WHEN old.kind = 'vpc' BEGIN
+  INSERT INTO usage_change VALUES ('vpc', old.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE network (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
@@ -425,6 +467,9 @@ CREATE TABLE pin_violation (
 CREATE TABLE placement (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, generation INTEGER NOT NULL, reasons TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER traffic_volume_plan_deleted AFTER DELETE ON plan BEGIN
+  DELETE FROM traffic_volume WHERE plan = old.name;
+END;
 CREATE TABLE plan (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL,
   disk_gb INTEGER NOT NULL, disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
@@ -444,13 +489,40 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE portal (
+  one INTEGER PRIMARY KEY CHECK (one = 1), public_url TEXT NOT NULL, name TEXT NOT NULL, colour TEXT NOT NULL,
+  support TEXT NOT NULL, trusted_proxies TEXT NOT NULL, logo TEXT NOT NULL
+) STRICT;
+CREATE TABLE portal_certificate (
+  one INTEGER PRIMARY KEY CHECK (one = 1), chain TEXT NOT NULL, sealed_key TEXT NOT NULL, names TEXT NOT NULL,
+  issuer TEXT NOT NULL, fingerprint TEXT NOT NULL, valid_from_ms INTEGER NOT NULL, valid_until_ms INTEGER NOT NULL
+) STRICT;
+CREATE TABLE portal_found (
+  node TEXT PRIMARY KEY, state TEXT NOT NULL, bind TEXT NOT NULL, fingerprint TEXT NOT NULL, at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+CREATE TRIGGER usage_project_added AFTER INSERT ON project BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE project = new.name AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_project_changed AFTER UPDATE OF customer ON project BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE project = new.name AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_project_deleted AFTER DELETE ON project BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE project = old.name AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE project (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, customer TEXT,
   customer_since_index INTEGER NOT NULL DEFAULT 0, notes TEXT NOT NULL DEFAULT '', created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX project_customer ON project (customer, name);
 CREATE INDEX project_order ON project (created_index, id);
+CREATE TABLE quota (
+  customer TEXT NOT NULL, project TEXT NOT NULL, resource TEXT NOT NULL, used INTEGER NOT NULL, maximum INTEGER,
+  PRIMARY KEY (customer, project, resource)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE released_address (
   network TEXT NOT NULL, version INTEGER NOT NULL, number INTEGER NOT NULL, released_index INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
@@ -624,6 +696,12 @@ END;
 CREATE TRIGGER restore_disk_released AFTER DELETE ON restore_disk BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER usage_restore_disk_added AFTER INSERT ON restore_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_restore_disk_deleted AFTER DELETE ON restore_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE restore_disk (
   vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, path TEXT NOT NULL,
   format TEXT NOT NULL, size_bytes INTEGER NOT NULL, PRIMARY KEY (vm, n)
@@ -677,6 +755,12 @@ END;
 CREATE TRIGGER snapshot_freed AFTER DELETE ON snapshot BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER usage_snapshot_added AFTER INSERT ON snapshot WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_snapshot_deleted AFTER DELETE ON snapshot WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE snapshot (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, note TEXT NOT NULL,
   consistency TEXT NOT NULL, memory_path TEXT NOT NULL, hardware TEXT NOT NULL, schedule TEXT NOT NULL,
@@ -725,6 +809,17 @@ CREATE TABLE token (
   created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX token_order ON token (created_index, id);
+CREATE TABLE traffic (
+  vm TEXT NOT NULL, from_ms INTEGER NOT NULL, is_month INTEGER NOT NULL, customer TEXT NOT NULL, project TEXT NOT NULL,
+  plan TEXT NOT NULL, received_bytes INTEGER NOT NULL, sent_bytes INTEGER NOT NULL,
+  PRIMARY KEY (vm, from_ms, is_month, customer, project, plan)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX traffic_age ON traffic (is_month, from_ms);
+CREATE INDEX traffic_customer ON traffic (customer, from_ms);
+CREATE TABLE traffic_volume (
+  plan TEXT PRIMARY KEY, created_index INTEGER NOT NULL, volume_bytes INTEGER NOT NULL, counts TEXT NOT NULL,
+  throttled_mbit_s INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE update_mirror (one INTEGER PRIMARY KEY CHECK (one = 1), url TEXT NOT NULL) STRICT;
 CREATE TABLE update_node (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, request TEXT NOT NULL, is_rollback INTEGER NOT NULL,
@@ -739,6 +834,17 @@ CREATE TABLE update_run (
   backup TEXT NOT NULL, backup_operation TEXT NOT NULL, held_level INTEGER NOT NULL, held_until_ms INTEGER NOT NULL,
   code TEXT NOT NULL, why TEXT NOT NULL, started_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE usage_change (kind TEXT NOT NULL, object TEXT NOT NULL, PRIMARY KEY (kind, object)) STRICT, WITHOUT ROWID;
+CREATE TABLE usage_interval (
+  object TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL,
+  external_id TEXT NOT NULL, project TEXT NOT NULL, customer TEXT NOT NULL, plan TEXT NOT NULL,
+  running INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, disk_bytes INTEGER NOT NULL,
+  addresses INTEGER NOT NULL, snapshots INTEGER NOT NULL, snapshot_bytes INTEGER NOT NULL,
+  backup_bytes INTEGER NOT NULL, PRIMARY KEY (object, until_ms)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX usage_interval_customer ON usage_interval (customer, until_ms);
+CREATE INDEX usage_interval_end ON usage_interval (until_ms);
+CREATE INDEX usage_interval_project ON usage_interval (project, until_ms);
 CREATE TABLE user (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, email TEXT NOT NULL UNIQUE,
   role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')),
@@ -808,6 +914,18 @@ END;
 CREATE TRIGGER snapshot_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM snapshot WHERE vm = old.id;
 END;
+CREATE TRIGGER usage_backup_run_moved AFTER UPDATE OF name, project ON vm BEGIN
+  INSERT INTO usage_change SELECT 'backup', id FROM backup_run WHERE vm = new.id ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_added AFTER INSERT ON vm WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_changed AFTER UPDATE OF name, external_id, project, vcpu, memory_bytes, doomed ON vm WHEN new.name <> old.name OR new.external_id <> old.external_id OR new.project <> old.project OR new.vcpu <> old.vcpu OR new.memory_bytes <> old.memory_bytes OR new.doomed <> old.doomed BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_deleted AFTER DELETE ON vm WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.id) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER user_data_draft_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM user_data_draft WHERE vm = old.id;
 END;
@@ -866,6 +984,15 @@ CREATE TRIGGER tested_backup_deleted AFTER DELETE ON vm_backup BEGIN
   DELETE FROM restore_test_status WHERE vm = old.vm AND destination = old.destination
   AND NOT EXISTS (SELECT 1 FROM vm_backup b WHERE b.vm = old.vm AND +b.destination = old.destination);
 END;
+CREATE TRIGGER usage_vm_backup_added AFTER INSERT ON vm_backup WHEN new.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_backup_changed AFTER UPDATE OF project, deleter ON vm_backup WHEN new.project <> old.project OR new.deleter <> old.deleter BEGIN
+  INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_backup_deleted AFTER DELETE ON vm_backup WHEN old.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', old.id) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, vm_name TEXT NOT NULL, project TEXT NOT NULL,
   cluster TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL, snapshot TEXT NOT NULL,
@@ -889,6 +1016,15 @@ CREATE TABLE vm_deletion (
   vm TEXT PRIMARY KEY, project TEXT NOT NULL, at_ms INTEGER NOT NULL, purge_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
+CREATE TRIGGER usage_vm_disk_added AFTER INSERT ON vm_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_disk_changed AFTER UPDATE OF size_bytes ON vm_disk WHEN new.size_bytes <> old.size_bytes BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_disk_deleted AFTER DELETE ON vm_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER vm_disk_booked AFTER INSERT ON vm_disk BEGIN
   INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM vm WHERE id = new.vm
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -921,6 +1057,17 @@ CREATE TRIGGER ha_running AFTER INSERT ON vm_found WHEN new.state = 'running' BE
 END;
 CREATE TRIGGER ha_started AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
   UPDATE ha_vm SET start_moves = 0 WHERE vm = new.vm AND start_moves > 0;
+END;
+CREATE TRIGGER usage_vm_found_added AFTER INSERT ON vm_found WHEN (new.state IN ('running', 'paused')) IS NOT
+  (SELECT running FROM usage_interval WHERE object = new.vm AND until_ms = 253402300800000) BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_found_changed AFTER UPDATE OF state ON vm_found WHEN new.state <> old.state BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_found_deleted AFTER DELETE ON vm_found WHEN (old.state IN ('running', 'paused')) IS NOT
+  (SELECT running FROM usage_interval WHERE object = old.vm AND until_ms = 253402300800000) BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER vm_crashed AFTER INSERT ON vm_found
 WHEN new.state = 'crashed' AND EXISTS (SELECT 1 FROM vm WHERE id = new.vm AND power = 'on') BEGIN
@@ -1004,6 +1151,12 @@ CREATE TABLE vm_nic (
   tap TEXT NOT NULL, bridge TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_nic_network ON vm_nic (network);
+CREATE TRIGGER usage_vm_option_added AFTER INSERT ON vm_option WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_option_deleted AFTER DELETE ON vm_option WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER reserve_pages_booked AFTER INSERT ON vm_pinning WHEN new.huge_bytes > 0 BEGIN
   DELETE FROM node_reserve WHERE node IN (new.node);
@@ -1048,9 +1201,21 @@ END;
 CREATE TRIGGER surplus_released AFTER DELETE ON vm_surplus BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu WHERE node = old.node;
 END;
+CREATE TRIGGER usage_vm_surplus_added AFTER INSERT ON vm_surplus WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_surplus_deleted AFTER DELETE ON vm_surplus WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_surplus (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER usage_vm_task_added AFTER INSERT ON vm_task WHEN new.kind IN ('vm.snapshot', 'vm.rebuild', 'vm.restore-test') BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_task_deleted AFTER DELETE ON vm_task WHEN old.kind IN ('vm.snapshot', 'vm.rebuild', 'vm.restore-test') BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
 , cancelled_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;

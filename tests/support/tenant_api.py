@@ -19,7 +19,7 @@ from unittest.mock import MagicMock
 import aiohttp
 
 from girginosvm.core.action import AgentRequest
-from girginosvm.core.clock import SystemRandomSource
+from girginosvm.core.clock import LogClock, SystemRandomSource
 from girginosvm.core.registry import Registry
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.wiring import build_tenant_backend, register_preflight_checks
@@ -111,6 +111,7 @@ class Portal:
         self._numbers = itertools.count(1)
         context, random_source = self.harness.context, SystemRandomSource()
         self.clock = context.clock = _RequestClock(engine)
+        context.log_clock = LogClock(self.clock)
         keyring = Keyring(bytes(32), random_source=random_source)
         context.decrypt = lambda text: keyring.decrypt(text) if text.startswith("sealed:") else text
         self.executor = Executor(
@@ -133,7 +134,9 @@ class Portal:
         return fetch(self.engine.reader)
 
     async def _append(self, data: bytes) -> bytes:
-        return self.engine.append(data)
+        result = self.engine.append(data)
+        self.harness.context.log_clock.record_timestamp(self.engine.now_ms)
+        return result
 
     async def _is_cut_off(self) -> bool:
         return not self.has_leader

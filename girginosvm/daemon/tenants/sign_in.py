@@ -23,6 +23,7 @@ from girginosvm.features.auth.second_factor import recovery_codes, totp
 from girginosvm.features.auth.sign_in_attempts import lockout_error, normalize_source
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.customer.service import get_customer
+from girginosvm.features.portal import service as portal
 from girginosvm.features.tenant import password_hashes, records, routes
 from girginosvm.features.tenant import second_factor_commands as factors
 from girginosvm.features.tenant import session_commands as sessions
@@ -246,5 +247,5 @@ def _load_candidates(reader: Reader, email: str, address: str) -> tuple[list[Ten
 
 def _issuer(reader: Reader, customer: str) -> str:
     """Return the name under which an authenticator app lists the code. One person may have several customers."""
-    provider, name = "", get_customer(reader, customer).name
+    provider, name = portal.get_settings(reader).name, get_customer(reader, customer).name
     return f"{provider} ({name})" if provider else name

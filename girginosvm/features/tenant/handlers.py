@@ -16,6 +16,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth import passwords
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.context import NodeContext
+from girginosvm.features.portal.service import public_url
 from girginosvm.features.tenant import password_hashes, queries, records, requests, routes
 from girginosvm.features.tenant.calls import TenantCall
 from girginosvm.features.tenant.responses import InvitedTenant, NewTenantToken, SignInLink
@@ -41,7 +42,7 @@ def new_secret(prefix: str = "") -> str:
 
 async def _new_link(context: NodeContext, kind: records.LinkKind) -> _NewLink:
     """The secret is in the fragment, which browsers send to no server, not even as ``Referer``."""
-    portal = ""
+    portal = await context.read(public_url)
     if not portal:
         raise Conflict(
             "portal-needed",

@@ -58,6 +58,8 @@ class ListTenants(ListQuery, frozen=True, kw_only=True):
 class ShowTenant(Query, frozen=True, kw_only=True):
     """Shows the role, whether the user has a second factor, and the time of the last sign-in."""
 
+    etag_rows = (("tenant_user", "customer"),)
+
     customer: CustomerRef
     user: UserRef
 
@@ -102,6 +104,7 @@ def describe_identity(reader: Reader, tenant: Tenant, *, vm: str = "") -> Tenant
         customer=customer.name,
         self_service=customer.self_service,
         suspended=customer.is_suspended,
+        suspension_reason=customer.suspension_reason,
         has_password=bool(user.password_hash),
         second_factor=has_factor,
         second_factor_required=customer.require_second_factor,

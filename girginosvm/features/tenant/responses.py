@@ -47,6 +47,7 @@ class TenantIdentity(msgspec.Struct, frozen=True, kw_only=True):
     customer: str
     self_service: bool
     suspended: bool
+    suspension_reason: str
     has_password: bool
     second_factor: bool
     second_factor_required: bool

@@ -11,10 +11,10 @@ export const actionText = (action) => t(`rule.action.${action}`);
 export const protocolText = (protocol) => (protocol === "any" ? t("rule.any") : protocol.toUpperCase());
 
 /** Where a rule that applies to a VM comes from. */
-export const originText = (origin) =>
-  origin.startsWith("group:")
-    ? t("rule.origin.group", { name: origin.slice("group:".length) })
-    : t(`rule.origin.${origin}`);
+export function originText(origin) {
+  const [kind, name] = origin.split(":");
+  return t(`rule.origin.${kind}`, { name });
+}
 
 /** A rule that accepts incoming TCP connections. */
 export const tcpRule = (ports = "", source = "") => ({

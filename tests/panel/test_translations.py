@@ -15,9 +15,8 @@ _BUILT = re.compile(r"`([a-z.]*\.?)\$\{[^}]*\}(\.?[a-z]*)`")
 
 def catalogue(language: str) -> dict[str, str]:
     """The texts of a language by key."""
-    text = "".join(
-        (WEB / "i18n" / f"{language}{part}.js").read_text(encoding="utf-8") for part in ("", "_customers", "_upkeep")
-    )
+    parts = [path.name.removeprefix("en") for path in sorted((WEB / "i18n").glob("en*.js"))]
+    text = "".join((WEB / "i18n" / f"{language}{part}").read_text(encoding="utf-8") for part in parts)
     return {json.loads(key): json.loads(value) for key, value in _LINE.findall(text)}
 
 

@@ -2,6 +2,8 @@
 export default {
   "customers.tab.all": "All customers",
   "customers.tab.projects": "Projects",
+  "customers.tab.offers": "Offers",
+  "customers.tab.rdns": "Reverse DNS",
   "customers.more": "There are more; the command line lists all of them.",
   "customer.one": "Customer",
   "customer.none": "There is no customer yet. A customer owns projects and their VMs.",

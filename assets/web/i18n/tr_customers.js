@@ -2,6 +2,8 @@
 export default {
   "customers.tab.all": "Tüm müşteriler",
   "customers.tab.projects": "Projeler",
+  "customers.tab.offers": "Sunulanlar",
+  "customers.tab.rdns": "Ters DNS",
   "customers.more": "Daha fazlası var; tümünü komut satırı listeler.",
   "customer.one": "Müşteri",
   "customer.none": "Henüz müşteri yok. Müşteri, projelerin ve bunlardaki sanal makinelerin sahibidir.",

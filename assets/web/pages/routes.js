@@ -36,6 +36,9 @@ const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
 const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
 const customers = lazyPage("customers/customers.js", "customersPage");
 const customer = lazyPage("customers/customers.js", "customerPage");
+const offers = lazyPage("customers/offers.js", "offersPage");
+const reverseNames = lazyPage("customers/reverse_names.js", "reverseNamesPage");
+const modules = lazyPage("module/modules.js", "modulesPage");
 const projects = lazyPage("customers/projects.js", "projectsPage");
 const silences = lazyPage("alert/silences.js", "silencesPage");
 const rules = lazyPage("alert/rules.js", "rulesPage");
@@ -58,6 +61,7 @@ const BACKUP_PAGES = {
 const ALERT_PAGES = { silences, rules, channels };
 
 // By the first part of the address; each takes the rest of it.
+const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames };
 const ROUTES = {
   overview,
   alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),
@@ -75,11 +79,11 @@ const ROUTES = {
   replicas,
   images: (rest) => (rest[0] === "upload" ? upload() : images(rest)),
   backups: (rest) => (Object.hasOwn(BACKUP_PAGES, rest[0]) ? BACKUP_PAGES[rest[0]]() : vmBackups(rest)),
-  customers: ([id]) => (id === "projects" ? projects() : id ? customer(id) : customers()),
+  customers: ([id]) => (Object.hasOwn(CUSTOMER_PAGES, id) ? CUSTOMER_PAGES[id]() : id ? customer(id) : customers()),
   operations,
   events,
   updates,
-  settings,
+  settings: (rest) => (rest[0] === "modules" ? modules() : settings(rest)),
 };
 
 /** The route of an address: {module, build()}, or null. `build()` makes the page once `module` is loaded. */

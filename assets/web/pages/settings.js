@@ -228,7 +228,12 @@ export function settingsPage() {
       .catch(() => {});
   function draw() {
     element.replaceChildren(
-      h("div", { class: "head" }, h("h1", { class: "same" }, t("place.settings"))),
+      h(
+        "div",
+        { class: "head" },
+        h("h1", { class: "same" }, t("place.settings")),
+        h("a", { class: "btn compact end", href: to("settings", "modules") }, t("settings.modules")),
+      ),
       h(
         "div",
         { class: "stack" },

@@ -14,7 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.alert.records import StoredSilence
 from girginosvm.features.alert.responses import Alert, AlertRule, AlertRules, Alerts, Silence, Silences, State
 from girginosvm.features.alert.rules import RULES, settings_of
-from girginosvm.features.alert.service import SILENCED_UNTIL, ListedAlert
+from girginosvm.features.alert.service import CUSTOMER_NAME, SILENCED_UNTIL, ListedAlert
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -26,10 +26,11 @@ STARTED_ALERTS: Final = "SELECT id, object_name AS name FROM alert WHERE started
 _SQL: Final = f"""SELECT *, CASE WHEN ended_ms THEN 'ended' WHEN is_hidden THEN 'hidden'
   WHEN cleared_ms THEN 'recovering' WHEN silenced_until_ms THEN 'silenced' WHEN acknowledged_ms THEN 'acknowledged'
   ELSE 'active' END AS state
-FROM (SELECT *, iif(ended_ms, NULL, {SILENCED_UNTIL}) AS silenced_until_ms,
+FROM (SELECT *, iif(ended_ms, NULL, {SILENCED_UNTIL}) AS silenced_until_ms, {CUSTOMER_NAME} AS customer,
   ifnull((SELECT name FROM node WHERE node.id = alert.node), '') AS node_name FROM alert WHERE started_ms > 0)"""
 _COLUMNS: Final = {
     **{name: name for name in ("id", "rule", "severity", "state", "resource", "object", "object_name", "repeats")},
+    "customer": "customer",
     "node": "node_name",
     "since": "since_ms",
     "started_at": "started_ms",
@@ -40,6 +41,7 @@ _SILENCE_COLUMNS: Final = {name: name for name in ("id", "rule", "object_name", 
 
 class _Row(ListedAlert, frozen=True, kw_only=True):
     state: State
+    customer: str
     node_name: str
 
 
@@ -76,6 +78,7 @@ def _to_response(row: _Row) -> Alert:
         resource=row.resource,
         object=row.object,
         object_name=row.object_name,
+        customer=row.customer,
         node=row.node_name,
         text=message.text,
         said=message,

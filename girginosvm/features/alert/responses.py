@@ -17,7 +17,8 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
     ``advice_said`` are the same for translation. ``state``: `active`, `acknowledged`, `silenced`, `recovering` (the
     cause is gone, and the alert ends unless it comes back), `hidden` (another alert or planned work explains it), or
     `ended`. ``object`` identifies what it is about within its rule; for a VM or a node that is the ID. ``since``: when
-    the cause began; ``cleared_at``: when it was gone. ``repeats``: how often it has come back."""
+    the cause began; ``cleared_at``: when it was gone. ``repeats``: how often it has come back.
+    ``customer``: the name of the customer that owns the object now, or empty."""
 
     id: str
     rule: str
@@ -26,6 +27,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
     resource: str
     object: str
     object_name: str
+    customer: str
     node: str
     text: str
     said: Message

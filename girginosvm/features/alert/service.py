@@ -11,6 +11,12 @@ NOTICE_RETENTION_MS: Final = 7 * 86_400_000
 # The end of the last silence that matches a row of ``alert``, or NULL. ``?1`` is the present time.
 SILENCED_UNTIL: Final = """(SELECT max(until_ms) FROM alert_silence s WHERE s.until_ms > ?1
   AND s.rule IN ('', alert.rule) AND s.object IN ('', alert.object) AND s.node IN ('', alert.node))"""
+# The name of the customer that now owns the object of a row of ``alert``, or an empty text.
+CUSTOMER_NAME: Final = """ifnull((SELECT name FROM customer WHERE id = CASE alert.resource
+  WHEN 'customer' THEN alert.object
+  WHEN 'project' THEN (SELECT customer FROM project WHERE project.id = alert.object)
+  WHEN 'vm' THEN (SELECT p.customer FROM vm JOIN project p ON p.name = vm.project WHERE vm.id = alert.object)
+  END), '')"""
 
 
 class ListedAlert(StoredAlert, frozen=True, kw_only=True):
@@ -33,6 +39,12 @@ def is_silenced(db: Database, rule: str, subject: str, now_ms: int) -> bool:
     """Return whether a silence matches a rule and an object that is on no particular node."""
     sql = f"SELECT {SILENCED_UNTIL} FROM (SELECT ?2 AS rule, ?3 AS object, '' AS node) alert"
     return db.value(sql, (now_ms, rule, subject)) is not None
+
+
+def customer_of(db: Database, notice: Notice) -> str:
+    """Return the name of the customer that owns the object of a notice, or an empty text."""
+    sql = f"SELECT {CUSTOMER_NAME} FROM (SELECT ? AS resource, ? AS object) alert"
+    return str(db.value(sql, (notice.resource, notice.object)))
 
 
 def active_alerts(db: Database, now_ms: int) -> list[ListedAlert]:

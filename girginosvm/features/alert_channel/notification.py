@@ -32,6 +32,7 @@ class SentNotice(msgspec.Struct, frozen=True, kw_only=True):
     resource: str
     object: str
     object_name: str
+    customer: str = ""
     since: str
     cleared_at: str | None = None
     at: str

@@ -84,11 +84,11 @@ def _with_notices(reader: Reader, channel: StoredChannel, empty: Notification) -
     if not wanted:
         return empty, (end, 0)
     if settings.has_json:
-        notices = [_to_sent(notice) for notice in wanted[:MAX_JSON_ITEMS]]
+        notices = [_to_sent(reader, notice) for notice in wanted[:MAX_JSON_ITEMS]]
         listed = notices = notices[: _count_fitting(notices)]
         end = end if len(listed) == len(wanted) else wanted[len(listed) - 1].position
     else:
-        notices = wording.by_urgency([_to_sent(notice) for notice in wanted])
+        notices = wording.by_urgency([_to_sent(reader, notice) for notice in wanted])
         listed = notices[: _count_fitting(notices[:MAX_LISTED_NOTICES])]
     title, omitted = wording.title_of(empty.cluster.label, notices), wording.count_omitted(notices[len(listed) :])
     return msgspec.structs.replace(empty, title=title, notices=tuple(listed), omitted=omitted), (end, 0)
@@ -117,7 +117,7 @@ def _count_fitting(items: Sequence[object]) -> int:
     return len(items)
 
 
-def _to_sent(notice: Notice) -> SentNotice:
+def _to_sent(reader: Reader, notice: Notice) -> SentNotice:
     return SentNotice(
         id=notice.id,
         alert=notice.alert,
@@ -127,6 +127,7 @@ def _to_sent(notice: Notice) -> SentNotice:
         resource=notice.resource,
         object=notice.object,
         object_name=notice.object_name,
+        customer=alerts.customer_of(reader, notice),
         since=rfc3339(notice.since_ms),
         cleared_at=rfc3339(notice.cleared_ms) if notice.cleared_ms else None,
         at=rfc3339(notice.at_ms),

@@ -36,7 +36,7 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
     if not is_open_to_billing(type(request)):
         detail = phrase("the role billing cannot use {route}", route=f"{action.method} {action.path}")
         raise Forbidden("permission-missing", detail)
-    if (vm := getattr(request, "vm", "")) and action.resource == "vm" and customer_of_vm(db, vm) is None:
+    if (vm := getattr(request, "vm", "")) and customer_of_vm(db, vm) is None:
         raise NotFound("vm-missing", phrase("the role billing sees only the VMs of customers"))
     operation = getattr(request, "operation", "")
     if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor_id = ?", (operation, actor.id)):

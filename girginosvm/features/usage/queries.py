@@ -4,6 +4,7 @@ from typing import Annotated, Final
 
 import msgspec
 
+from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB
@@ -80,8 +81,10 @@ class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from",
             owner["customer"] = get_customer(reader, self.customer).id
         if self.project:
             owner["project"] = get_project(reader, self.project).name
-        condition = " AND ".join(f"u.{column} = ?{number}" for number, column in enumerate(owner, 3))
-        return sql.format(owner=condition or "true"), (*period, *owner.values()), period
+        conditions = [f"u.{column} = ?{number}" for number, column in enumerate(owner, 3)]
+        if reader.role is Role.BILLING:  # it does not see the operator's own VMs
+            conditions.append("u.customer <> ''")
+        return sql.format(owner=" AND ".join(conditions) or "true"), (*period, *owner.values()), period
 
 
 @action(

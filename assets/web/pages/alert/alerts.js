@@ -27,6 +27,8 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "vm") return to("machines", object, ...(/backup|verify|restore/.test(rule) ? ["backups"] : []));
   if (resource === "pool") return to("storage", object.split("/").pop());
   if (resource === "disk") return to("storage", "health", node || object.split("/")[0]);
+  if (resource === "customer") return to("customers", object);
+  if (resource === "project") return to("customers", "projects");
   if (resource === "update") return to("updates");
   if (resource === "channel") return to("alerts", "channels");
   // A witness has no page of its own.
@@ -60,6 +62,7 @@ function activeLine(alert) {
       detail(
         [t("alert.began"), " ", time(alert.since)],
         onNode(alert),
+        alert.customer && t("vm.of-customer", { name: alert.customer }),
         alert.repeats > 0 && t("alert.repeats", { n: number(alert.repeats) }),
         alert.acknowledged_by && [
           t("alert.acknowledged", { name: alert.acknowledged_by }),

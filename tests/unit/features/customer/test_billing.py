@@ -17,8 +17,10 @@ from girginosvm.features.customer.billing import is_open_to_billing
 from girginosvm.features.customer.project_commands import ChangeProject, RemoveProject
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.operation.queries import ListOperations, ShowOperation
+from girginosvm.features.quota.commands import SetQuota
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.suspension.commands import SuspendVm
+from girginosvm.features.usage.queries import ListUsage, ListUsageIntervals, ShowTraffic
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.queries import ListVms, ShowVm
 from girginosvm.http.backend import Caller
@@ -28,12 +30,13 @@ from tests.support.customer_cluster import CustomerCluster
 
 BILLING = Actor("token", "t1", "invoices", Role.BILLING)
 # The paths that begin with one of these are open as a whole. Of the others, only these routes are.
-OPEN_PATHS = ("/v1/customers", "/v1/projects", "/v1/usage", "/v1/auth/")
+OPEN_PATHS = ("/v1/customers", "/v1/projects", "/v1/quota", "/v1/usage", "/v1/auth/")
 OPEN_ROUTES = {
     *("GET /v1/vms", "POST /v1/vms", "GET /v1/vms/{vm}", "DELETE /v1/vms/{vm}"),
     *(f"POST /v1/vms/{{vm}}/{verb}" for verb in ("start", "stop", "reboot", "suspend", "unsuspend", "settings")),
     *("POST /v1/vms/{vm}/disks/resize", "GET /v1/operations/{operation}", "GET /v1/health"),
     *("GET /v1/images", "GET /v1/images/{image}", "GET /v1/plans"),
+    *("GET /v1/vms/{vm}/traffic", "GET /v1/traffic-volumes", "GET /v1/offers"),
 }
 
 
@@ -67,7 +70,9 @@ async def test_reads_show_only_vms_of_customers_and_own_operations(
     own = (await executor.execute(SuspendVm(vm="web"), BILLING)).value["operation"]
     assert [vm.name for vm in (await executor.query(ListVms(foreign=True), BILLING)).value.items] == ["web"]
     assert (await executor.query(ShowOperation(operation=own), BILLING)).value.id == own
-    for query in (ShowVm(vm="dns"), ShowOperation(operation=others)):
+    for usage in (ListUsage(), ListUsageIntervals()):
+        assert {row.name for row in (await executor.query(usage, BILLING)).value.items} == {"web"}
+    for query in (ShowVm(vm="dns"), ShowTraffic(vm="dns"), ShowOperation(operation=others)):
         with pytest.raises(NotFound):
             await executor.query(query, BILLING)
     with pytest.raises(Forbidden):
@@ -82,6 +87,7 @@ def test_commands_reach_nothing_of_the_operator_when_they_are_applied(cluster: C
         ChangeProject(project=project, customer=cluster.acme),
         RemoveProject(project=project),
         ChangeVm(vm=vm, project="internal"),
+        SetQuota(project=project, vms=0),
         *(cluster.creation("new", name) for name in ("internal", "unknown", "", "ACME")),
     ):
         cluster.expect_refusal("permission-missing", command, actor=BILLING)

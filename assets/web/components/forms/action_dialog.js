@@ -32,7 +32,7 @@ export async function actionDialog({
   const schema = { ...definition.schema, properties: { ...definition.schema.properties, ...extraFields } };
   const without = [...Object.keys(fixed), ...(formOptions.without ?? [])];
   const fields = form(schema, { groups: ["what"], ...formOptions, without });
-  const path = definition.path.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(fixed[name]));
+  const pathOf = (values) => definition.path.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(values[name]));
   const readValues = () => ({ ...fixed, ...adjust(fields.values()) });
   const isInBody = (name) => !pathFields.includes(name) && !(name in extraFields);
   const bodyOf = (values) => Object.fromEntries(Object.entries(values).filter(([name]) => isInBody(name)));
@@ -43,14 +43,14 @@ export async function actionDialog({
     equivalent: () => ({
       line: commandText(definition, { ...readValues(), ...shown }, schemas),
       method,
-      path,
+      path: pathOf(readValues()),
       body: withoutSecrets(bodyOf(readValues()), schemas),
     }),
     isReady: () => isReady(adjust(fields.values())),
     showFaults: fields.showErrors,
     async action() {
       const values = readValues();
-      done(await send(method, path, bodyOf(values), newKey(), extraFields.why && values.why), values);
+      done(await send(method, pathOf(values), bodyOf(values), newKey(), extraFields.why && values.why), values);
     },
     ...others,
   });

@@ -79,7 +79,7 @@ export function modulesPage() {
   });
   const head = h("div", { class: "head" }, h("h1", { class: "same" }, t("settings.modules")));
   return {
-    element: h("div", { class: "page" }, head, list.element),
+    element: h("div", { class: "page" }, head, h("h2", { class: "screen-reader-only" }, t("module.all")), list.element),
     crumbs: () => [
       [t("place.settings"), to("settings")],
       [t("settings.modules"), ""],

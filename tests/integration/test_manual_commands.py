@@ -77,6 +77,7 @@ girginosvm-center restore        /var/backups/center-2026-05-18.tar.zst
 girginosvm customer list
 girginosvm customer create --name acme --email ops@acme.io
 girginosvm project  list   --customer acme
+girginosvm quota    set    --customer acme --vcpu 64 --memory 256GiB --disk 4TiB
 girginosvm update check
 girginosvm update apply   --backup
 girginosvm update rollback

@@ -24,6 +24,10 @@ LEFT_OUT = {
     "they concern no VM, and a key that backups need cannot be removed": {
         *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),
     },
+    "the owner of a VM changes nothing on its host; test_suspensions.py suspends customers": {
+        *("customer", "SuspendCustomer", "UnsuspendCustomer"),
+    },
+    "it is DeleteDisk at a given time; see test_ownership.py": {"ExpireDisks"},
     "it only records a download": {"backup_files"},
     "it only records that a script has run": {"script"},
     "it needs a stopped VM with UEFI, and changes no disk; see test_uefi_reset.py": {"ResetUefi"},

@@ -33,7 +33,7 @@ def check_changed_vms(tx: Tx, command: Command) -> None:
             if has_suspended_customer(tx, vm):
                 begin(tx, row, is_own=False, reason="")
         elif suspension.is_own or has_suspended_customer(tx, vm):
-            _uphold(tx, row, suspension)
+            _uphold(tx, row, suspension, is_named=getattr(command, "vm", "") == vm)
         else:
             end(tx, row, suspension)
     tx.execute("DELETE FROM suspension_check WHERE true")
@@ -74,10 +74,14 @@ def end(tx: Tx, vm: Vm, suspension: Suspension) -> str:
         return ""
 
 
-def _uphold(tx: Tx, vm: Vm, suspension: Suspension) -> None:
-    """Refuse a user's command that has switched the VM on. A node's report is accepted, but its start has to wait."""
+def _uphold(tx: Tx, vm: Vm, suspension: Suspension, *, is_named: bool) -> None:
+    """Refuse a user's command that names the VM and has switched it on.
+
+    A node's report is accepted, and so is a command for the whole cluster, such as the confirmation of a restore.
+    Their start waits for the end of the suspension.
+    """
     if vm.power == "on":
-        if tx.actor.kind != "node":
+        if is_named and tx.actor.kind != "node":
             require_not_suspended(tx, vm)
         tx.execute("UPDATE vm_suspension SET resumes = 1 WHERE vm = ?", (vm.id,))
         _keep_off(tx, vm, suspension.at_ms)

@@ -50,7 +50,7 @@ _BEGINNINGS = {
     "vm.destroyed": ("vm.destroying",),
     "disk.deleted": ("disk.delete-asked",),
 }
-_POWER_OFF = ("StopVm", "StopVms", "DestroyVm", "DeleteVms")
+_POWER_OFF = ("StopVm", "StopVms", "DestroyVm", "DeleteVms", "SuspendVm", "SuspendCustomer")
 
 
 class Request(NamedTuple):

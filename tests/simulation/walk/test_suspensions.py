@@ -57,7 +57,7 @@ def test_suspended_vm_stays_off_under_a_schedule_a_revert_a_move_and_a_restore()
         saved = await back_up(run)
         await step(run, "CreateSnapshot", vm="web", name="first")
         await step(run, "SuspendVm", vm="web")
-        assert await run.do("AddSchedule", vm="web", what="start", cron="* * * * *") == ""
+        assert await run.do("AddSchedule", vm="web", action="start", cron="* * * * *") == ""
         await run.do("wait", seconds=90)
         assert [each.result for each in run.cluster.list("ListSchedules", vm=run.find_vm("web").id)] == ["refused"]
         for command, fields in (

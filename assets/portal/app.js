@@ -58,8 +58,8 @@ function frame(name, parts) {
     navigation(name === "create" ? "vms" : name),
     h("div", { class: "tools" }, h("span", { class: "clip" }, currentUser().customer), languageAndTheme()),
   );
-  // A suspension or another role changes what each page offers.
-  const rights = (user) => JSON.stringify([user?.role, user?.suspended, user?.must_enable_second_factor]);
+  // A suspension changes what each page offers, and another tab may have signed another user in.
+  const rights = (user) => JSON.stringify(user, ["id", "role", "self_service", "suspended", "must_enable_second_factor"]);
   const drawnRights = rights(currentUser());
   poll(header, { load: loadUser, show: (user) => rights(user) === drawnRights || draw(), fail() {} });
   return [header, main, h("footer", { class: "bottom" }, supportLine())];

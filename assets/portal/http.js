@@ -2,6 +2,8 @@
 import { findText, language, loadErrorTexts, t, translateMessage } from "./i18n.js";
 
 const TIMEOUT_MS = 30_000;
+// Other answers with status 401, such as that to a used link or to too many wrong passwords, leave a session as it is.
+const NO_SESSION = ["sign-in-needed", "token-invalid"];
 let user = null;
 
 /** A text of the server as a sentence. Without a translation of `message` it is `english`. */
@@ -69,7 +71,7 @@ async function request(path, { method = "GET", headers = {}, body } = {}) {
   }
   const isJson = answer.headers.get("Content-Type")?.includes("json");
   const value = isJson && text ? JSON.parse(text) : null;
-  if (answer.status === 401 && user) endSession(true);
+  if (user && NO_SESSION.includes(value?.code)) endSession(true);
   if (!answer.ok) throw await translatedProblem(answer.status, value ?? {});
   if (text.includes('_said"')) await loadErrorTexts();
   return value;

@@ -66,6 +66,7 @@ export default {
   "sign-in.expired": "Your session has ended. Sign in to continue.",
   "sign-in.forgot": "Forgot your password?",
   "sign-in.forgot.say": "Ask an owner of your account, or your provider, for a new invitation link. With it you choose a new password.",
+  "sign-in.stay": "Continue as {email}",
   "sign-in.use-app": "Use the app instead",
   "sign-in.use-recovery": "Use a recovery code",
   "recovery-code": "Recovery code",

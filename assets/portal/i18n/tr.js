@@ -66,6 +66,7 @@ export default {
   "sign-in.expired": "Oturumunuz sona erdi. Devam etmek için oturum açın.",
   "sign-in.forgot": "Parolanızı mı unuttunuz?",
   "sign-in.forgot.say": "Hesabınızın sahibinden ya da sağlayıcınızdan yeni bir davet bağlantısı isteyin. Bu bağlantıyla yeni bir parola belirlersiniz.",
+  "sign-in.stay": "{email} olarak devam et",
   "sign-in.use-app": "Uygulamayı kullan",
   "sign-in.use-recovery": "Kurtarma kodu kullan",
   "recovery-code": "Kurtarma kodu",

@@ -5,7 +5,7 @@ import { choices, fieldProblem, form, passwordField, submitButton, textField } f
 import { languageAndTheme } from "../components/frame/appearance.js";
 import { button } from "../components/parts.js";
 import { statusNote } from "../components/status_note.js";
-import { loadUser, send, signOut } from "../http.js";
+import { currentUser, loadUser, send, signOut } from "../http.js";
 import { t } from "../i18n.js";
 import { showProblem } from "../operations.js";
 import { to } from "../router.js";
@@ -70,6 +70,7 @@ export function signInPage(enter, notice) {
     show(
       t("sign-in"),
       why && h("div", { role: "alert" }, statusNote("attn", why)),
+      currentUser() && button(t("sign-in.stay", currentUser()), () => enter()),
       form(
         (values) => attempt("/v1/auth/login", values),
         textField(t("email"), "email", { inputmode: "email", autocomplete: "username" }),

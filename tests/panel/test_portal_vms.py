@@ -1,0 +1,346 @@
+"""VMs and what belongs to them in the pages of the tenant portal, with its real process and a node on a fake host."""
+
+from __future__ import annotations
+
+import re
+import time
+import zlib
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from girginosvm.features.metrics import history_files
+from girginosvm.features.metrics.requests import Load
+from tests.support.node_processes import UnixConnection, create_qcow2
+from tests.support.panel_sessions import choose, press
+from tests.support.portal import PortalNode, run_portal
+from tests.support.portal_pages import (
+    DESKTOP,
+    MARKUP,
+    PHONE,
+    Look,
+    Visits,
+    add_customer,
+    call,
+    confirm,
+    dismiss,
+    email_of,
+    faults_of,
+    line,
+    portal_visits,
+    refresh,
+    send_form,
+    sign_in_link,
+    visit,
+)
+from tests.support.vm_pair import host_of
+
+pytestmark = pytest.mark.web
+KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada@laptop"
+PLANS = {"small": (1, 256, 1), "medium": (2, 512, 2), "large": (4, 1024, 4)}
+TABS = ("console", "graphs", "network", "firewall", "snapshots", "backups", "manage", "activity")
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PortalNode]:
+    """A node that offers three plans, two images, a network and a backup destination to all customers."""
+    with run_portal(tmp_path_factory.mktemp("portal")) as node:
+        for name in ("alma", "debian"):
+            node.upload_image(name, create_qcow2(node.root / f"{name}.qcow2"))
+        for name, (vcpu, memory_mb, disk_gb) in PLANS.items():
+            call(node, "POST", "/v1/plans", name=name, vcpu=vcpu, memory_mb=memory_mb, disk_gb=disk_gb)
+        addresses = {"cidr": "192.0.2.0/24", "gateway": "192.0.2.1", "cidr6": "2001:db8:1::/64"}
+        call(node, "POST", "/v1/networks", name="public", bridge="br-public", vlan=4001, **addresses)
+        share = str(tmp_path_factory.mktemp("share"))
+        call(node, "POST", "/v1/backup-destinations", name="nas", kind="local", path=share)
+        offers = {"plans": list(PLANS), "images": ["alma", "debian"], "networks": ["public"], "destinations": ["nas"]}
+        call(node, "POST", "/v1/offers", **offers)
+        call(node, "PATCH", "/v1/portal", name="Example Cloud", colour="#0f766e", support="help@example.net")
+        yield node
+
+
+@pytest.fixture
+def visits(chromium: Browser, node: PortalNode) -> Iterator[Visits]:
+    with portal_visits(chromium, node) as opened:
+        yield opened
+
+
+def create_vm(node: PortalNode, customer: str, name: str) -> str:
+    """Create a VM as an operator, and return its ID."""
+    body = {"name": name, "project": customer, "image": "alma", "plan": "small", "network": "public"}
+    return str(call(node, "POST", "/v1/vms", **body)["vm"])
+
+
+def open_vm(visits: Visits, node: PortalNode, name: str, tab: str = "", **settings: Any) -> tuple[Page, str]:
+    """Open a VM of a new customer. Returns the page and the ID of the VM."""
+    customer = add_customer(node, **settings)
+    vm = create_vm(node, customer, name)
+    return visits.enter(customer, f"vms/{vm}/{tab}"), vm
+
+
+def expect_state(page: Page, state: str) -> None:
+    expect(page.locator(".vm-name .badge")).to_have_text(state)
+
+
+def disk_of(node: PortalNode, vm: str) -> str:
+    return f"{node.root}{call(node, 'GET', f'/v1/vms/{vm}')['disks'][0]['path']}"
+
+
+def write_disk(node: PortalNode, vm: str, content: str) -> None:
+    path = disk_of(node, vm)
+    with host_of(node).edit("contents") as contents:
+        contents[path] = content
+
+
+def read_disk(node: PortalNode, vm: str) -> str:
+    return str(node.host_state()["contents"].get(disk_of(node, vm), ""))
+
+
+def suspend(node: PortalNode, path: str, why: str) -> None:
+    with closing(UnixConnection(node.root / "run/girginosvm/agent.sock")) as connection:
+        connection.request("POST", f"{path}/suspend", "{}", {"Content-Type": "application/json", "X-Why": quote(why)})
+        assert connection.getresponse().status < 300
+
+
+def test_vm_is_created_resized_and_deleted_within_the_quota(visits: Visits, node: PortalNode) -> None:
+    customer = add_customer(node, self_service=True)
+    call(node, "PATCH", "/v1/quota", customer=customer, vcpu=2)
+    page = visits.enter(customer)
+    page.get_by_role("link", name="Create VM").click()
+    expect(page.locator(".choice:has(:disabled)")).to_have_text(re.compile("^large.*Exceeds your quota: vCPUs$"))
+    page.get_by_label("debian").check()
+    send_form(page, name="Dükkan")
+    expect(page.locator("[name=name]")).to_have_attribute("aria-invalid", "true")
+    send_form(page, name="shop", ssh_keys="my key")
+    expect(page.locator("[name=ssh_keys]")).to_have_attribute("aria-invalid", "true")
+    send_form(page, ssh_keys=f"{KEY}\n")
+    dismiss(page, "shop is ready.")
+    expect_state(page, "Running")
+    vm = call(node, "GET", "/v1/vms/shop")
+    assert (vm["project"], vm["image"], vm["vcpu"]) == (customer, "debian", 1)
+
+    page.get_by_role("link", name="Manage").click()
+    press(line(page, "Plan"), "Change…")
+    page.get_by_label("Reboot now").check()
+    confirm(page, "shop has rebooted.")
+    press(page, "Enlarge…")
+    confirm(page, "The disk of shop was enlarged.")
+    vm = call(node, "GET", "/v1/vms/shop")
+    assert (vm["vcpu"], vm["disks"][0]["size_gb"]) == (2, 2)
+    visit(page, "quota")
+    expect(page.locator(".meters li", has_text="vCPUs")).to_contain_text("2 of 2Used up")
+    visit(page, "create")
+    expect(page.locator(".status-note")).to_contain_text("No plan fits into your quota.")
+    expect(page.locator("[type=submit]")).to_have_count(0)
+
+    visit(page, f"vms/{vm['id']}/manage")
+    press(page, "Delete…")
+    confirm(page, "shop was deleted.", typed="shop")
+    expect(page.get_by_role("heading", level=2)).to_have_text("No VMs yet")
+    visit(page, f"vms/{vm['id']}")
+    expect(page.get_by_role("heading", level=2)).to_have_text("This VM does not exist")
+
+
+def test_link_opens_a_vm_whose_console_follows_its_power(visits: Visits, node: PortalNode) -> None:
+    vm = create_vm(node, customer := add_customer(node), "power")
+    page = visits.open(sign_in_link(node, customer, vm=vm))
+    page.get_by_role("link", name="Open console").click()
+    console = page.frame_locator(".console-frame")
+    console.get_by_role("button", name="Serial").click()
+    expect(console.get_by_role("status")).to_have_text("Connected")
+    console.locator(".xterm-helper-textarea").press_sequentially("çay <b>")
+    expect(console.locator(".xterm-rows")).to_contain_text("çay <b>")
+
+    press(page, "Shut down…")
+    confirm(page, "power has shut down.")
+    expect_state(page, "Off")
+    console.get_by_role("button", name="Serial").click()
+    expect(console.get_by_role("alert")).to_contain_text("The VM is off.")
+    press(page, "Start")
+    expect(console.get_by_role("status")).to_have_text("Connected")
+    choose(page.locator(".page-head"), "Power off…")
+    confirm(page, "power is off.")
+    assert call(node, "GET", f"/v1/vms/{vm}")["state"] == "stopped"
+    page.get_by_role("navigation", name="Pages of this VM").get_by_role("link", name="Activity").click()
+    expect(page.locator(".rows")).to_contain_text(email_of(customer))
+
+
+def test_password_and_keys_reach_the_guest_and_rebuild_needs_the_name(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "guest", "manage")
+    expect(page.locator(".row-title")).to_have_text(["Password", "SSH keys", "Rebuild"])  # without self-service
+    press(page, "Set…")
+    confirm(page, "The password in guest was set.", password="şifre with blanks")
+    press(page, "Add…")
+    confirm(page, "The keys were added to guest.", ssh_keys=KEY)
+    assert node.host_state()["passwords"][f"{vm} root"] == zlib.crc32("şifre with blanks".encode())
+    assert node.host_state()["ssh_keys"][f"{vm} root"] == [KEY]
+
+    write_disk(node, vm, "the old system")
+    press(page, "Rebuild…")
+    page.get_by_label("debian").check()
+    send_form(page, typed="yes")
+    expect(page.get_by_role("alert")).to_contain_text("Nothing was changed.")
+    confirm(page, "guest was rebuilt.", typed="Guest ")
+    expect(page.locator(".vm-name")).to_contain_text("debian")
+    assert read_disk(node, vm) != "the old system"
+
+
+def test_snapshot_and_backup_bring_the_data_back(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "data", "backups", self_service=True)
+    write_disk(node, vm, "the first order")
+    press(page, "Back up now")
+    dismiss(page, "data was backed up.")
+    write_disk(node, vm, "the second order")
+    visit(page, f"vms/{vm}/snapshots")
+    press(page, "Take snapshot…")
+    confirm(page, "The snapshot of data was taken.", name="before")
+    write_disk(node, vm, "a mistake")
+    choose(line(page, "before"), "Revert to it…")
+    confirm(page, "data was reverted to before.", typed="data")
+    assert read_disk(node, vm) == "the second order"
+    choose(line(page, "before"), "Delete…")
+    confirm(page, "before was deleted.", typed="before")
+
+    for item, fields in (("Restore…", {"typed": "data"}), ("Restore as a new VM…", {"name": "copy"})):
+        visit(page, "backups")
+        choose(line(page, "data"), item)
+        (name,) = fields.values()
+        confirm(page, f"{name} was restored.", **fields)
+        expect(page.get_by_role("heading", level=1)).to_have_text(name)
+        assert read_disk(node, name) == "the first order"
+    visit(page, "backups")
+    choose(line(page, "data"), "Delete…")
+    confirm(page, "The backup was deleted.", typed="data")
+    expect(page.get_by_role("heading", level=2)).to_have_text("No backups")
+
+
+def test_firewall_keeps_the_order_of_rules_and_the_change_of_another_user(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "wall", "firewall")
+    incoming, path = page.locator(".card", has_text="Incoming connections"), f"/v1/vms/{vm}/firewall"
+    choose(incoming, "Change…")
+    page.get_by_role("radio", name="Block").check()
+    confirm(page, "The firewall was changed.")
+    expect(incoming.locator(".tag")).to_have_text("Block")
+    press(incoming, "Add rule…")
+    confirm(page, "The firewall was changed.")
+    expect(line(page, "Website")).to_contain_text("From anywhere")
+    press(incoming, "Add rule…")
+    page.get_by_label("Service").select_option("other")
+    send_form(page, ports="8080", source="my office")
+    expect(page.locator("dialog").get_by_role("alert")).to_contain_text("my office")
+    confirm(page, "The firewall was changed.", source="203.0.113.7, 198.51.100.0/24")
+    choose(line(page, "TCP 8080"), "Move up")
+    dismiss(page, "The firewall was changed.")
+    policy = call(node, "GET", path)["policy"]
+    assert [rule["ports"] for rule in policy["rules"]] == ["8080", "80,443"]
+    assert (policy["default_in"], {rule["action"] for rule in policy["rules"]}) == ("drop", {"accept"})
+
+    expect(incoming.locator(".row-title").first).to_have_text("TCP 8080")
+    choose(line(page, "Website"), "Delete…")
+    call(node, "POST", f"{path}/preset", name="ssh-only")
+    send_form(page)
+    expect(page.locator("dialog").get_by_role("alert")).to_contain_text("changed")
+    expect(line(page, "SSH")).to_have_count(1)
+    assert [rule["ports"] for rule in call(node, "GET", path)["policy"]["rules"]] == ["22"]
+
+
+def test_vm_joins_and_leaves_a_private_network_and_gets_a_reverse_name(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "net", "network")
+    press(page.locator(".rows > li").first, "Change…")
+    confirm(page, "Saved.", name="mail.example.com ")
+    expect(page.locator(".rows > li").first).to_contain_text("mail.example.com")
+    page.get_by_role("link", name="Your networks").click()
+    press(page, "Create network…")
+    confirm(page, "inside was created.", name="inside")
+    visit(page, f"vms/{vm}/network")
+    press(page, "Connect…")
+    confirm(page, "net was connected.")
+    expect(page.locator("[data-key=inside]")).to_contain_text("10.10.0.0/24")
+    press(page, "Disconnect…")
+    confirm(page, "net was disconnected from inside.")
+    visit(page, "networks")
+    choose(line(page, "inside"), "Delete…")
+    confirm(page, "inside was deleted.", typed="inside")
+    expect(page.get_by_role("heading", level=2)).to_have_text("No private networks")
+
+
+def test_reader_gets_no_button_that_changes_something(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "seen", role="reader", self_service=True)
+    for address in ("vms", "networks", "create", *(f"vms/{vm}/{tab}" for tab in TABS if tab != "graphs")):
+        visit(page, address)
+        expect(
+            page.locator("main :is(button:visible:not([aria-label^=Copy]), iframe, .form-error:visible)")
+        ).to_have_count(0)
+
+
+def test_suspension_is_shown_with_its_reason(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "unpaid")
+    suspend(node, f"/v1/vms/{vm}", f"abuse {MARKUP}")
+    refresh(page)
+    expect_state(page, "Suspended")
+    expect(page.locator(".notes")).to_contain_text(f"Reason: abuse {MARKUP}")
+    expect(page.locator(".page-head button")).to_have_count(0)
+    suspend(node, f"/v1/customers/{call(node, 'GET', f'/v1/vms/{vm}')['project']}", f"invoice {MARKUP}")
+    refresh(page)
+    expect(page.locator("main > .status-note")).to_contain_text(f"Reason: invoice {MARKUP}")
+    assert faults_of(page, "suspended") == []
+
+
+def test_request_whose_answer_was_lost_runs_once(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "tunnel", "snapshots")
+    press(page, "Take snapshot…")
+
+    def lose_answer(route: Any) -> None:
+        route.fetch()
+        route.abort()
+
+    page.route("**/v1/**", lose_answer)
+    send_form(page, name="once")
+    expect(page.locator("dialog").get_by_role("alert")).to_contain_text("may have been carried out")
+    expect(page.locator("main .form-error")).to_contain_text("What you see may be outdated.")
+    page.unroute_all(behavior="wait")
+    confirm(page, "The snapshot of tunnel was taken.")
+    expect(page.locator(".row-title")).to_have_text(["once"])
+    expect(page.locator("main .form-error")).to_be_hidden()
+
+
+@pytest.fixture(scope="module")
+def busy_customer(node: PortalNode) -> tuple[str, str]:
+    """A customer with one object of each kind, and markup in their notes. Returns its name and the ID of its VM."""
+    customer = add_customer(node, self_service=True)
+    call(node, "PATCH", "/v1/quota", customer=customer, vms=5, vcpu=4, memory_mb=4096, disk_gb=40)
+    vm = create_vm(node, customer, "web01")
+    create_vm(node, customer, "x".join(["a-long-name"] * 5))
+    call(node, "POST", f"/v1/vms/{vm}/snapshots", name="before-update", note=MARKUP)
+    call(node, "POST", f"/v1/vms/{vm}/backups")
+    rules = [{"direction": "in", "action": "accept", "protocol": "tcp", "ports": "22", "comment": MARKUP}]
+    call(node, "POST", f"/v1/vms/{vm}/firewall", rules=rules, default_in="drop")
+    (history := node.root / "var/lib/girginosvm/metrics" / vm).parent.mkdir(exist_ok=True)
+    for age in range(1, 50):
+        load = Load(age % 7 * 10, 2**27, age * 2**12, 2**14, age % 5 * 2**16, 2**15)
+        history_files.append(history, int(time.time()) - age * 60, load)
+    return customer, vm
+
+
+@pytest.mark.parametrize("look", [DESKTOP, PHONE], ids=["desktop", "phone"])
+def test_every_page_is_accessible_and_shows_text_as_text(
+    visits: Visits, node: PortalNode, busy_customer: tuple[str, str], look: Look
+) -> None:
+    customer, vm = busy_customer
+    page, faults = visits.enter(customer, look=look), []
+    drawn = {"graphs": ".graphs canvas", "console": "iframe", "snapshots": f"text={MARKUP}"}
+    drawn["firewall"] = drawn["snapshots"]
+    places = ("vms", "create", "backups", "networks", "quota", "account/tokens", "nowhere")
+    for address in (*places, *(f"vms/{vm}/{tab}" for tab in ("overview", *TABS))):
+        visit(page, address)
+        name = address.replace(f"s/{vm}", "").replace("/", "-")
+        expect(page.locator(drawn.get(name.removeprefix("vm-"), "main h1")).first).to_be_visible()
+        expect(page.locator(".form-error:visible")).to_have_count(0)
+        faults += faults_of(page, name)
+    visit(page, f"vms/{vm}/manage")
+    page.locator(".btn.danger").first.click()
+    assert faults + faults_of(page, "rebuild") == []

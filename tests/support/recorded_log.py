@@ -81,6 +81,7 @@ from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_restore import record_cluster_restore
 from tests.support.recorded_scripts import record_scripts
 from tests.support.recorded_storage_health import record_storage_health
+from tests.support.recorded_tenants import record_tenants
 from tests.support.recorded_updates import record_updates
 from tests.support.recorded_usage import record_usage
 from tests.support.recorded_vm_backups import record_vm_backups
@@ -120,6 +121,7 @@ def record_log(engine: Engine) -> None:
         record_members,
         record_centers,
         record_portal,
+        record_tenants,
         record_recovery,
         record_center_backups,
         record_updates,

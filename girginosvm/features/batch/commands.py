@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, Problem, field_error
-from girginosvm.core.fields import field
+from girginosvm.core.fields import field, field_metadata
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.operation import service as operations
@@ -78,7 +78,7 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         row = {"batch": batch, "n": number, "vm": vm, "name": found["name"] if found else vm}
         row |= dict.fromkeys(("operation", "node", "problem_code", "problem", "refusal"), "")
         try:
-            with tx.savepoint(), tx.as_version(self.single.action.levels.index(_LEVEL) + 1):
+            with tx.savepoint(), tx.as_version(tx.version + _versions_before_batches(self.single)):
                 started = self.for_vm(vm).apply(tx)
                 tx.check_changes(self)
         except Problem as problem:
@@ -93,8 +93,16 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         return row["state"] == "running"
 
 
+def _versions_before_batches(single: type[Command]) -> int:
+    """Return how many versions of a command are older than the first version of its batch."""
+    return single.action.levels.index(_LEVEL)
+
+
 def _for_many(route: str, name: str, single: type[Command], kind: str, summary: str) -> type[BatchCommand]:
-    hints = get_type_hints(single, include_extras=True)
+    hints, older = get_type_hints(single, include_extras=True), _versions_before_batches(single)
+    for option, metadata in field_metadata(single).items():
+        if "since" in metadata:
+            hints[option] = Annotated[hints[option], msgspec.Meta(extra={"since": metadata["since"] - older})]
     options = [
         (info.name, hints[info.name], info.default) for info in msgspec.structs.fields(single) if info.name != "vm"
     ]
@@ -110,7 +118,7 @@ def _for_many(route: str, name: str, single: type[Command], kind: str, summary: 
         audit=summary[0].lower() + summary[1:],
         response=BatchStarted,
         status=202,
-        levels=(_LEVEL,),
+        levels=single.action.levels[older:],
         destructive=single.action.destructive,
     )(command)
     return command  # type: ignore[no-any-return]

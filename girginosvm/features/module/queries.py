@@ -1,6 +1,6 @@
 """Lists modules with their licences, and the changes of them."""
 
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 import msgspec
 
@@ -62,6 +62,8 @@ def describe(db: Database, name: ModuleName, now_ms: int) -> Module:
 @action("GET /v1/modules", cli="module list", permission="module.read", summary="List modules", response=Modules)
 class ListModules(Query, frozen=True, kw_only=True):
     """A module that is disabled or unlicensed refuses new objects. What exists keeps working."""
+
+    etag_rows: ClassVar[tuple[tuple[str, str], ...]] = (("module_key", "one"),)
 
     def fetch(self, reader: Reader) -> Modules:
         key = service.vendor_key(reader)

@@ -40,10 +40,8 @@ def names_of(db: Database, vm: str) -> dict[str, str]:
 
 def normalize_name(text: str) -> str:
     """Return a host name as DNS has it: in lowercase and ASCII, without the last dot. Raises ValueError."""
-    import idna  # slow to import, and rarely needed
-
     try:
-        name = idna.encode(text.strip().removesuffix(".").replace("İ", "i"), uts46=True).decode()
+        name = text.strip().removesuffix(".").replace("İ", "i").encode("idna").decode().lower()
     except UnicodeError:
         name = ""
     if len(name) > _MAX_NAME_LENGTH or not _HOST_NAME.fullmatch(name):

@@ -32,6 +32,9 @@ NEEDED = (
     "lvm",
     "thin_check",
     "swtpm_setup",
+    "slapd",
+    "ldapsearch",
+    "oathtool",
 )
 
 

@@ -109,3 +109,9 @@ def test_options_are_checked_as_for_one_vm():
 @pytest.mark.parametrize("command", COMMANDS)
 def test_batch_needs_the_permission_of_the_single_command(command):
     assert command.action.permission == command.single.action.permission
+
+
+def test_disks_of_several_vms_can_expire(engine, vms):
+    engine.run(DeleteVms(vms=vms[:2], force=True, purge_after="7d"))
+    delays = engine.rows("SELECT purge_at_ms - at_ms AS ms FROM vm_deletion")
+    assert [row["ms"] for row in delays] == [7 * 86_400_000] * 2

@@ -385,7 +385,7 @@ write_settings() {
 }
 
 open_firewall() {
-    local ports="TCP ports 80, 1995 to 1997, 7789 to 7988, 49152 to 49215 and UDP ports 1995, 4789"
+    local ports="TCP ports 80, 1995 to 1998, 7789 to 7988, 49152 to 49215 and UDP ports 1995, 4789"
     if ! firewall-cmd --state >/dev/null 2>&1; then
         say "firewalld does not run; another firewall has to let in $ports"
     elif firewall-cmd --quiet --query-service=girginosvm; then

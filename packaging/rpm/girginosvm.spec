@@ -9,6 +9,8 @@
 %global disk_units girginosvm-disks.socket girginosvm-disks@.service
 # girginosvm.service starts the first, and the first the second. The package never restarts that: it installs the package.
 %global update_units girginosvm-update.path girginosvm-update.service
+# These, too, start, restart and stop with girginosvm.service.
+%global portal_units girginosvm-portal.path girginosvm-portal.service
 %global systemd_helper /usr/lib/systemd/systemd-update-helper
 %global selinux_module /usr/share/selinux/packages/girginosvm.cil
 # The checksum of our definitions for firewalld, and the file with that of those which it has loaded.
@@ -75,7 +77,7 @@ ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm
 ln -s ../libexec/girginosvm/girginosvm.bin %{buildroot}/usr/bin/girginosvm-center
 
 cd %{gvm_files}
-install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{disk_units} %{update_units} girginosvm-guests.service
+install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system %{units} %{worker_units} %{disk_units} %{update_units} %{portal_units} girginosvm-guests.service
 install -D -m 0644 girginosvm.tmpfiles %{buildroot}/usr/lib/tmpfiles.d/girginosvm.conf
 install -D -m 0644 -t %{buildroot}/usr/lib/systemd/system girginosvm-file-check.service girginosvm-file-check.timer
 install -D -m 0755 -t %{buildroot}/usr/local/bin error-correlate.sh worker-artifact-healthcheck.sh
@@ -138,6 +140,8 @@ fi
 /usr/lib/systemd/system/girginosvm-disks@.service
 /usr/lib/systemd/system/girginosvm-guard.service
 /usr/lib/systemd/system/girginosvm-guests.service
+/usr/lib/systemd/system/girginosvm-portal.path
+/usr/lib/systemd/system/girginosvm-portal.service
 /usr/lib/systemd/system/girginosvm-raft.service
 /usr/lib/systemd/system/girginosvm-update.path
 /usr/lib/systemd/system/girginosvm-update.service

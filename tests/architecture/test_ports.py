@@ -16,7 +16,7 @@ from girginosvm.hypervisor.migration.channel import PORTS as MIGRATION_PORTS
 ROOT = Path(__file__).parents[2]
 DEFAULTS = Settings()
 CENTER_PORT = int(PromoteCenter(public_url="https://center.example.net").bind.rpartition(":")[2])
-TCP_PORTS = {DEFAULTS.acme_port, DEFAULTS.raft_port, DEFAULTS.port, CENTER_PORT}
+TCP_PORTS = {DEFAULTS.acme_port, DEFAULTS.raft_port, DEFAULTS.port, CENTER_PORT, DEFAULTS.portal_port}
 PORTS = {"tcp": {*TCP_PORTS, *REPLICATION_PORTS, *MIGRATION_PORTS, PROBE_PORT}, "udp": {DEFAULTS.raft_port, VXLAN_PORT}}
 
 

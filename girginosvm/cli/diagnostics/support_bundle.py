@@ -139,7 +139,7 @@ class SupportBundle:
         yield "files/doctor.json", lambda: _json(offline.diagnose(self._root, self._environment, ""))
         yield "files/tables.json", lambda: _json(offline.database_summary(self._path("db", "state.db")))
         yield "files/list.txt", lambda: "\n".join(_list_files(self._path()))
-        for unit in ("girginosvm", "girginosvm-raft", "girginosvm-guard", "girginosvm-guests", "girginosvm-worker@*"):
+        for unit in (f"girginosvm{name}" for name in ("", "-raft", "-guard", "-guests", "-portal", "-worker@*")):
             log = ("journalctl", "-u", unit, "-n", "5000", "--no-pager", "-o", "short-iso")
             yield f"logs/{unit.removesuffix('@*')}.txt", partial(self._run_program, log)
         for name, command in _host_commands(uri).items():

@@ -1,7 +1,7 @@
 """Runs ``make demo`` and its commands: virtual hosts in one cluster, with a VM on each.
 
 Everything is in one directory and in namespaces, which ``make demo-down`` deletes. The panels are on 127.0.0.1 of this
-machine: h1 on port 1996, h2 on 2996, h3 on 3996, the center on 1997.
+machine: h1 on port 1996, h2 on 2996, h3 on 3996, the center on 1997, its tenant portal on 1998.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from tests.support.lab.demo_output import (
     print_status,
     print_summary,
 )
+from tests.support.lab.demo_portal import PORTAL_PORT, set_up_portal
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import LabError, Namespaces, wait_until
 
@@ -56,7 +57,7 @@ def start_demo(host_count: int) -> int:
     if running is None:
         delete_demo()  # what a crash may have left
         cluster = LabCluster(host_count, STATE, keep=True)
-        ports = [*panel_ports(host_count).values(), *([CENTER_PORT] if host_count > 1 else [])]
+        ports = [*panel_ports(host_count).values(), *([CENTER_PORT] if host_count > 1 else []), PORTAL_PORT]
         listeners = {port: listen(port) for port in ports}
         try:
             info = create_demo(cluster, listeners)
@@ -110,6 +111,11 @@ def create_demo(cluster: LabCluster, listeners: dict[int, socket.socket]) -> Dem
     print_progress("creating a VM on each host, and waiting until it answers over the network")
     vm_addresses = cluster.create_vms("hello-" if count > 1 else "hello", named=count > 1)
     center = form_cluster(cluster, listeners[CENTER_PORT]) if count > 1 else ""
+    print_progress("enabling the tenant portal; the first VM gets a customer")
+    if not center:  # only centers serve the portal
+        cluster.nodes["h1"]("center", "promote", "--public-url", f"https://{LOCALHOST}:{panel_ports(1)['h1']}")
+    set_up_portal(cluster, center or "h1", "hello-h1" if count > 1 else "hello")
+    forward_port(cluster, center or "h1", listeners[PORTAL_PORT], PORTAL_PORT)
     write_host_commands(cluster)
     return DemoInfo(str(CHECKOUT), count, center, vm_addresses)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.lab.cluster import LabCluster
+from tests.support.lab.demo_portal import describe_portal
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.namespaces import start_ticks
 
@@ -35,6 +36,7 @@ def print_summary(
         lines.insert(0, f"center    https://127.0.0.1:1997 (the cluster's panel, served by {center})")
     lines += [
         f"sign in   {sign_in_hint(cluster.hosts['h1'])}",
+        *describe_portal(cluster),
         f"VMs       {', '.join(f'{vm_names[name]} at {address}' for name, address in vm_addresses.items())}",
         f"ready     after {seconds:.0f} s; the browser warns of the certificate: the cluster is its own CA",
         "",

@@ -20,7 +20,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.process import run
 
 _UNITS: Final = {
-    **{f"girginosvm{name}.service": Writer.SERVICE for name in ("", "-raft", "-guard", "-guests")},
+    **{f"girginosvm{name}.service": Writer.SERVICE for name in ("", "-raft", "-guard", "-guests", "-portal")},
     "girginosvm-file-check.service": Writer.FILE_CHECK,
     "virtqemud.service": Writer.LIBVIRT,
     "libvirtd.service": Writer.LIBVIRT,

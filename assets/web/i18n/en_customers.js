@@ -4,6 +4,7 @@ export default {
   "customers.tab.projects": "Projects",
   "customers.tab.offers": "Offers",
   "customers.tab.rdns": "Reverse DNS",
+  "customers.tab.portal": "Tenant portal",
   "customers.more": "There are more; the command line lists all of them.",
   "customer.one": "Customer",
   "customer.none": "There is no customer yet. A customer owns projects and their VMs.",

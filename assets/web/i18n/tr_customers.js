@@ -4,6 +4,7 @@ export default {
   "customers.tab.projects": "Projeler",
   "customers.tab.offers": "Sunulanlar",
   "customers.tab.rdns": "Ters DNS",
+  "customers.tab.portal": "Müşteri portalı",
   "customers.more": "Daha fazlası var; tümünü komut satırı listeler.",
   "customer.one": "Müşteri",
   "customer.none": "Henüz müşteri yok. Müşteri, projelerin ve bunlardaki sanal makinelerin sahibidir.",

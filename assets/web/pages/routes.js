@@ -40,6 +40,7 @@ const offers = lazyPage("customers/offers.js", "offersPage");
 const reverseNames = lazyPage("customers/reverse_names.js", "reverseNamesPage");
 const modules = lazyPage("module/modules.js", "modulesPage");
 const projects = lazyPage("customers/projects.js", "projectsPage");
+const portal = lazyPage("customers/portal.js", "portalPage");
 const silences = lazyPage("alert/silences.js", "silencesPage");
 const rules = lazyPage("alert/rules.js", "rulesPage");
 const channels = lazyPage("alert/channels.js", "channelsPage");
@@ -61,7 +62,7 @@ const BACKUP_PAGES = {
 const ALERT_PAGES = { silences, rules, channels };
 
 // By the first part of the address; each takes the rest of it.
-const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames };
+const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal };
 const ROUTES = {
   overview,
   alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),

@@ -5,7 +5,7 @@ import { loadTexts, t } from "../../i18n.js";
 
 await loadTexts("customers");
 
-const TABS = { "": "customer.read", projects: "project.read", offers: "offer.read", rdns: "rdns.read" };
+const TABS = { "": "customer.read", projects: "project.read", offers: "offer.read", rdns: "rdns.read", portal: "portal.read" };
 
 export const { page: customersTab } = tabbedPages("customers", TABS, (tab) => t(`customers.tab.${tab || "all"}`));
 

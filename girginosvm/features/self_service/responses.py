@@ -167,12 +167,14 @@ class Backups(msgspec.Struct, frozen=True):
 
 
 class Firewall(msgspec.Struct, frozen=True, kw_only=True):
-    """The firewall of a VM. ``provider_rules`` come before ``rules``, and only the provider changes them."""
+    """The firewall of a VM. ``provider_rules`` come before ``rules``, and ``later_provider_rules`` after them. Only
+    the provider changes those; the address `provider` in them stands for VMs that it has chosen."""
 
     rules: list[FirewallRule]
     default_in: Verdict
     default_out: Verdict
     provider_rules: list[FirewallRule]
+    later_provider_rules: list[FirewallRule]
     revision: int
     state: Literal["active", "pending", "failed"]
 
@@ -269,10 +271,13 @@ class TrafficDay(msgspec.Struct, frozen=True):
 
 
 class Traffic(msgspec.Struct, frozen=True, kw_only=True):
-    """The bytes of a VM in the present month (UTC). ``included_bytes``: the volume of its plan; null: no limit."""
+    """The bytes of a VM in the present month (UTC). ``included_bytes``: the volume of its plan; null: no limit.
+    ``counted_bytes``: the part that counts towards it. ``throttled_mbit_s``: its speed beyond that; 0: not limited."""
 
     month: str
     received_bytes: int
     sent_bytes: int
     included_bytes: int | None
+    counted_bytes: int
+    throttled_mbit_s: int
     days: list[TrafficDay]

@@ -1,0 +1,91 @@
+"""Rewrites errors for tenants. Those of commands are written for operators, and name nodes, pools and commands.
+
+A code that is not listed here gets a general sentence, so a new error tells tenants nothing until it is added.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.errors import Conflict, ErrorInfo, Problem, field_error
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.tenant.errors import SAFE_CODES, hide_details
+
+# Their details repeat only what the tenant has sent, or concern only its customer.
+_SAFE_CODES: Final = SAFE_CODES | {
+    "provider-only",
+    "quota-exceeded",
+    "reverse-name-invalid",
+    "rules-invalid",
+    "user-data-invalid",
+}
+_BUSY: Final = phrase("the VM is busy with another change; try again when that has ended")
+_NO_CAPACITY: Final = phrase("there is no room for this at the moment; choose a smaller size, or ask your provider")
+_SENTENCES: Final = {
+    "backup-in-use": phrase("the backup is in use; try again later"),
+    "confirm-missing": phrase("this replaces the data of the VM; repeat the request with confirm set to true"),
+    "disk-too-small": phrase("the disk of this plan is too small for the image"),
+    "etag-mismatch": phrase("this was changed meanwhile; load it again, and repeat your change"),
+    "guest-agent-failed": phrase("the guest agent did not do this; check that it runs, and that the user exists"),
+    "name-taken": phrase("you already have a VM with this name"),
+    "network-exists": phrase("you already have a network with this name"),
+    "network-full": phrase("the network has no free address"),
+    "network-in-use": phrase("VMs are still connected to this VPC; disconnect them first"),
+    "overtaken": phrase("a newer request has replaced this one"),
+    "snapshot-exists": phrase("the VM already has a snapshot with this name"),
+    "snapshot-unsupported": phrase("this VM cannot have snapshots; use a backup"),
+    "too-many-devices": phrase("the VM cannot have more network interfaces"),
+    "vm-ambiguous": phrase("several of your VMs have this name; use the ID"),
+    "vm-busy": _BUSY,
+    "vm-doomed": phrase("the VM is being deleted"),
+    "vm-has-snapshots": phrase("the snapshots of the VM prevent this; delete those that you do not need"),
+    "vm-off": phrase("the VM is off; start it first"),
+    "vm-running": phrase("the VM has to be off for this; shut it down first"),
+    "vm-suspended": phrase("the VM is suspended; contact your provider"),
+    "capacity-short": _NO_CAPACITY,
+    "backup-missing": phrase("there is no such backup"),
+    "image-missing": phrase("there is no such image"),
+    "network-missing": phrase("there is no such network"),
+    "operation-missing": phrase("there is no such operation"),
+    "plan-missing": phrase("there is no such plan"),
+    "project-missing": phrase("there is no such project"),
+    "snapshot-missing": phrase("there is no such snapshot"),
+    "vm-missing": phrase("there is no such VM"),
+    "vpc-missing": phrase("there is no such VPC"),
+}
+# These codes alone would tell how the cluster is built, or what its operators do.
+_OTHER_CODES: Final = {
+    "cores-short": "capacity-short",
+    "memory-short": "capacity-short",
+    "no-node-fits": "capacity-short",
+    "pool-full": "capacity-short",
+    "reserve-short": "capacity-short",
+    "vm-backup-missing": "backup-missing",
+    "vm-migrating": "vm-busy",
+}
+_ABOUT_NAME: Final = ("name-taken", "network-exists", "snapshot-exists")
+
+
+def for_tenant(problem: Problem) -> Problem:
+    """Return an error as a tenant may see it, with the same status."""
+    if problem.code in _SAFE_CODES:
+        if "girginosvm " in problem.hint or "--" in problem.hint:  # tenants have no command line
+            problem.set_hint("")
+        return problem
+    code = _OTHER_CODES.get(problem.code, problem.code)
+    if code not in _SENTENCES:
+        return hide_details(problem)
+    pointers = [error.pointer for error in problem.field_errors if code.endswith("-missing")]
+    errors = tuple(field_error(each, _SENTENCES[code]) for each in (["/name"] if code in _ABOUT_NAME else pointers))
+    return type(problem)(code, _SENTENCES[code], errors=errors, retry_after_s=problem.retry_after_s)
+
+
+def failure_for_tenant(stored_code: str) -> ErrorInfo:
+    """Return why an operation has failed, as a tenant may see it. Only the code is used: the text is the host's."""
+    code = _OTHER_CODES.get(stored_code, stored_code)
+    sentence: Message | None = _SENTENCES.get(code)
+    if sentence:
+        return ErrorInfo(code, sentence.text, sentence)
+    general = hide_details(Conflict("request-failed", ""))
+    return ErrorInfo(general.code, general.detail, general.detail_message)

@@ -1,0 +1,24 @@
+"""Divides the lists of tenants into pages."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from girginosvm.core.action import ListParameters
+from girginosvm.core.fields import field
+from girginosvm.core.tenant_actions import TenantQuery
+from girginosvm.state.pagination import load_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import R
+
+
+class PageQuery(TenantQuery, frozen=True, kw_only=True):
+    """A list in a fixed order. Tenants get no filters and no other order, since those could not all use an index."""
+
+    limit: Annotated[int, field("Maximum number of rows.", ge=1, le=200)] = 50
+    cursor: Annotated[str, field("Continue after a page: its `next`.", max_length=4096)] = ""
+
+    def load(self, kind: type[R], reader: Reader, sql: str, *params: str, order: str) -> tuple[list[R], str]:
+        """Return one page and the cursor of the next. ``order`` is a column, with ``-`` for descending order."""
+        column, request = order.removeprefix("-"), ListParameters(limit=self.limit, cursor=self.cursor, sort=order)
+        return load_page(kind, reader, sql, {column: column}, request, sql_params=params)

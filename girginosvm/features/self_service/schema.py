@@ -1,0 +1,39 @@
+"""The table that says since when a VM belongs to its customer. Triggers write it, so no command can forget that."""
+
+from typing import Final
+
+from girginosvm.core.registry import SchemaChange
+
+# A row outlives its VM, so that tenants can read how the deletion has ended. It goes when the event of that is pruned.
+CHANGES: Final = (
+    SchemaChange(
+        1,
+        """
+CREATE TABLE vm_owner (
+  vm TEXT PRIMARY KEY, customer TEXT NOT NULL, since_index INTEGER NOT NULL DEFAULT 0,
+  since_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_owner_customer ON vm_owner (customer);
+CREATE INDEX vm_owner_new ON vm_owner (since_index) WHERE since_index = 0;
+CREATE TRIGGER owner_vm_added AFTER INSERT ON vm BEGIN
+  DELETE FROM vm_owner WHERE vm = new.id AND customer IS NOT (SELECT customer FROM project WHERE name = new.project);
+  INSERT INTO vm_owner (vm, customer) SELECT new.id, customer FROM project
+    WHERE name = new.project AND customer IS NOT NULL ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER owner_vm_moved AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
+  DELETE FROM vm_owner WHERE vm = new.id AND customer IS NOT (SELECT customer FROM project WHERE name = new.project);
+  INSERT INTO vm_owner (vm, customer) SELECT new.id, customer FROM project
+    WHERE name = new.project AND customer IS NOT NULL ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER owner_project_moved AFTER UPDATE OF customer ON project WHEN new.customer IS NOT old.customer BEGIN
+  DELETE FROM vm_owner WHERE vm IN (SELECT id FROM vm WHERE project = new.name);
+  INSERT INTO vm_owner (vm, customer) SELECT id, new.customer FROM vm
+    WHERE project = new.name AND new.customer IS NOT NULL;
+END;
+CREATE TRIGGER owner_history_pruned AFTER DELETE ON event WHEN old.kind = 'vm.destroyed' BEGIN
+  DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);
+END;
+""",
+        level=3,
+    ),
+)

@@ -76,6 +76,7 @@ FEATURES: Final = (
     "portal",
     "quota",
     "usage",
+    "self_service",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

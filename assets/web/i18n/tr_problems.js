@@ -306,6 +306,8 @@ export default {
   "title.vm-suspended": "Sanal makine askıda",
   "title.plan-exists": "Bu adda bir plan zaten var",
   "title.plan-missing": "Plan bulunamadı",
+  "title.capacity-short": "Sağlayıcınızda bunun için yer yok",
+  "title.provider-only": "Bunu yalnızca sağlayıcınız yapabilir",
   "title.quota-exceeded": "İstek bir kotayı aşıyor",
   "title.pool-exists": "Depolama havuzu zaten var",
   "title.pool-faulty": "Depolama havuzu kullanılamıyor",

@@ -14,9 +14,9 @@ import msgspec
 from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Forbidden, Invalid, NotFound, ResourceExhausted, field_error
+from girginosvm.core.parsing.units import GIB
 from girginosvm.core.tenants import customer_of
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.core.units import GIB
 from girginosvm.features.customer.records import Customer
 from girginosvm.features.customer.service import get_customer
 from girginosvm.features.firewall.commands import SetFirewall
@@ -47,7 +47,7 @@ from girginosvm.state.tx import Tx
 
 
 class _Rule(NamedTuple):
-    """The fields of a command that a tenant may set, and a further check. The VM in a field ``vm`` is always checked."""
+    """The fields of a command that a tenant may set, and a further check. A field ``vm`` is always checked."""
 
     fields: str
     check: Callable[[Tx, Customer, Any], None] | None = None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.errors import Conflict, ErrorInfo, Problem, field_error
+from girginosvm.core.errors import Conflict, ErrorInfo, Problem, ResourceExhausted, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.tenant.errors import SAFE_CODES, hide_details
@@ -19,10 +19,12 @@ _SAFE_CODES: Final = SAFE_CODES | {
     "reverse-name-invalid",
     "rules-invalid",
     "user-data-invalid",
+    "user-data-unknown",
 }
-_BUSY: Final = phrase("the VM is busy with another change; try again when that has ended")
-_NO_CAPACITY: Final = phrase("there is no room for this at the moment; choose a smaller size, or ask your provider")
-_SENTENCES: Final = {
+_NO_CAPACITY: Final = ResourceExhausted(
+    "capacity-short", phrase("there is no room for this at the moment; choose a smaller size, or ask your provider")
+)
+_SENTENCES: Final[dict[str, Message | str]] = {
     "backup-in-use": phrase("the backup is in use; try again later"),
     "confirm-missing": phrase("this replaces the data of the VM; repeat the request with confirm set to true"),
     "disk-too-small": phrase("the disk of this plan is too small for the image"),
@@ -30,20 +32,21 @@ _SENTENCES: Final = {
     "guest-agent-failed": phrase("the guest agent did not do this; check that it runs, and that the user exists"),
     "name-taken": phrase("you already have a VM with this name"),
     "network-exists": phrase("you already have a network with this name"),
-    "network-full": phrase("the network has no free address"),
+    "addresses-exhausted": phrase("the network has no free address"),
     "network-in-use": phrase("VMs are still connected to this VPC; disconnect them first"),
+    "disk-unsupported": phrase("this is not possible with the disk or image of this VM; ask your provider"),
     "overtaken": phrase("a newer request has replaced this one"),
     "snapshot-exists": phrase("the VM already has a snapshot with this name"),
     "snapshot-unsupported": phrase("this VM cannot have snapshots; use a backup"),
     "too-many-devices": phrase("the VM cannot have more network interfaces"),
     "vm-ambiguous": phrase("several of your VMs have this name; use the ID"),
-    "vm-busy": _BUSY,
+    "vm-busy": phrase("the VM is busy with another change; try again when that has ended"),
     "vm-doomed": phrase("the VM is being deleted"),
     "vm-has-snapshots": phrase("the snapshots of the VM prevent this; delete those that you do not need"),
     "vm-off": phrase("the VM is off; start it first"),
     "vm-running": phrase("the VM has to be off for this; shut it down first"),
     "vm-suspended": phrase("the VM is suspended; contact your provider"),
-    "capacity-short": _NO_CAPACITY,
+    _NO_CAPACITY.code: _NO_CAPACITY.cause,
     "backup-missing": phrase("there is no such backup"),
     "image-missing": phrase("there is no such image"),
     "network-missing": phrase("there is no such network"),
@@ -56,14 +59,14 @@ _SENTENCES: Final = {
 }
 # These codes alone would tell how the cluster is built, or what its operators do.
 _OTHER_CODES: Final = {
-    "cores-short": "capacity-short",
-    "memory-short": "capacity-short",
-    "no-node-fits": "capacity-short",
-    "pool-full": "capacity-short",
-    "reserve-short": "capacity-short",
+    "memory-short": _NO_CAPACITY.code,
+    "numa-node-full": _NO_CAPACITY.code,
+    "pool-full": _NO_CAPACITY.code,
+    "iso-missing": "image-missing",
     "vm-backup-missing": "backup-missing",
     "vm-migrating": "vm-busy",
 }
+_GENERAL: Final = hide_details(Conflict("request-failed", ""))
 _ABOUT_NAME: Final = ("name-taken", "network-exists", "snapshot-exists")
 
 
@@ -83,9 +86,5 @@ def for_tenant(problem: Problem) -> Problem:
 
 def failure_for_tenant(stored_code: str) -> ErrorInfo:
     """Return why an operation has failed, as a tenant may see it. Only the code is used: the text is the host's."""
-    code = _OTHER_CODES.get(stored_code, stored_code)
-    sentence: Message | None = _SENTENCES.get(code)
-    if sentence:
-        return ErrorInfo(code, sentence.text, sentence)
-    general = hide_details(Conflict("request-failed", ""))
-    return ErrorInfo(general.code, general.detail, general.detail_message)
+    shown = for_tenant(Conflict(stored_code, "")) if stored_code not in _SAFE_CODES else _GENERAL
+    return ErrorInfo(shown.code, shown.detail, shown.detail_message)

@@ -6,7 +6,7 @@ from typing import Final
 
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.core.texts.stored_texts import decode_message
+from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.auth.service import actor_kind
 from girginosvm.features.self_service.operations import describe_actor
 from girginosvm.features.self_service.responses import Event

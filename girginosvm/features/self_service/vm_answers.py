@@ -6,7 +6,7 @@ from typing import Any, Final, get_args
 
 import msgspec
 
-from girginosvm.core.units import GIB, MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node.service import stale_nodes
 from girginosvm.features.self_service import limits

@@ -32,7 +32,7 @@ from girginosvm.state.records import Record, to_record
 
 # This expression gives the public state of a VM, from its desired and its reported state. Its parameter lists the
 # unresponsive nodes. Their VMs keep the last reported state, because newer requests have not reached them.
-_STATE: Final = """CASE
+PUBLIC_STATE: Final = """CASE
   WHEN found.generation > 0 AND found.state <> 'gone' AND vm.node IN (SELECT value FROM json_each(?)) THEN found.state
   WHEN vm.doomed <> '' THEN 'destroying'
   WHEN found.state IS NULL OR found.generation = 0 THEN
@@ -43,7 +43,7 @@ _STATE: Final = """CASE
   WHEN vm.power = 'off' AND found.state = 'running' THEN 'stopping'
   WHEN vm.power = 'off' AND found.state = 'crashed' THEN 'stopped'
   ELSE found.state END"""
-_COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {_STATE} AS state,
+_COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {PUBLIC_STATE} AS state,
   ifnull(found.reason, '') AS reason, vm.power AS desired, node.name AS node_name, vm.node, vm.vcpu, vm.memory_bytes,
   ifnull((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = vm.id), 0) AS disk_bytes,
   ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '')
@@ -291,7 +291,7 @@ def find_id(reader: Reader, text: str) -> str | None:
 def states_on(reader: Reader, node: str) -> list[dict[str, str]]:
     """Return ID, name, project, public state and desired state of each VM of a node that responds."""
     return reader.all(
-        f"SELECT vm.id, vm.name, vm.project, {_STATE} AS state, vm.power AS desired FROM vm "
+        f"SELECT vm.id, vm.name, vm.project, {PUBLIC_STATE} AS state, vm.power AS desired FROM vm "
         "LEFT JOIN vm_found found ON found.vm = vm.id WHERE vm.node = ? ORDER BY vm.name, vm.id",
         ("[]", node),
     )

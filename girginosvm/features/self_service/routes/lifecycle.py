@@ -7,10 +7,10 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Invalid, NotFound
 from girginosvm.core.fields import Name, field
+from girginosvm.core.parsing.units import GIB
 from girginosvm.core.tenant_actions import TenantCommand
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.core.units import GIB
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import GrowDisk
 from girginosvm.features.self_service import limits, ownership

@@ -67,6 +67,7 @@ FEATURES: Final = (
     "offer",
     "reverse_dns",
     "module",
+    "dcim",
     "inventory",
     "storage_health",
     "alert",

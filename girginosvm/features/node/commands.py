@@ -13,6 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.needed_copies import require_no_needed_copy
 from girginosvm.features.node import legacy
 from girginosvm.features.node.capabilities import NodeCapabilities, store_capabilities
+from girginosvm.features.node.failure_domains import choose_domain, follow_place
 from girginosvm.features.node.records import cordons_of, find_node
 from girginosvm.features.node.service import (
     cordon,
@@ -87,6 +88,8 @@ class ReportNode(Command, frozen=True, kw_only=True):
                 self.node,
                 event_text("node.added", name=self.name, acceleration=facts.acceleration.value),
             )
+        if before is None or before.name != self.name:
+            follow_place(tx, self.node, self.name, before.name if before else self.name)
         return {"node": self.node}
 
 
@@ -291,7 +294,7 @@ class SetFailureDomain(Command, frozen=True, kw_only=True):
     domain: Annotated[
         str,
         field(
-            "Name of the failure domain; empty to remove the node from its domain.",
+            "Name of the failure domain; empty: that of its rack, or none.",
             pattern=r"^([A-Za-z0-9][A-Za-z0-9_.:/-]{0,62})?$",
             pattern_help="letters, digits and _ . : / -, beginning with a letter or digit, at most 63 characters",
         ),
@@ -299,11 +302,4 @@ class SetFailureDomain(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_node(tx, self.node)
-        before = tx.value("SELECT domain FROM node_domain WHERE node = ?", (self.node,)) or ""
-        if before != self.domain:
-            tx.execute("DELETE FROM node_domain WHERE node = ?", (self.node,))
-            if self.domain:
-                tx.insert("node_domain", node=self.node, domain=self.domain)
-            code = "node.located" if self.domain else "node.located.none"
-            tx.event("node.located", "node", self.node, event_text(code, name=row.name, domain=self.domain))
-        return {"node": self.node, "domain": self.domain}
+        return {"node": self.node, "domain": choose_domain(tx, self.node, row.name, self.domain)}

@@ -91,4 +91,13 @@ DROP TABLE node_cordon_before;
 """,
         level=3,
     ),
+    # The failure domain that a node has from its place in a rack, by the name of the node (``failure_domains.py``).
+    SchemaChange(
+        10,
+        """
+ALTER TABLE node_domain ADD COLUMN from_place INTEGER NOT NULL DEFAULT 0;
+CREATE TABLE node_place (name TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

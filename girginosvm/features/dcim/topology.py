@@ -43,7 +43,9 @@ class Topology:
                 if consumer not in losses and self._supplies[consumer] <= losses.keys():
                     losses[consumer] = "no-power"
                     waiting.append(consumer)
-        return dict.fromkeys(self._cut_off(set(losses)), "no-network") | losses
+        for device in self._cut_off(set(losses)):
+            losses.setdefault(device, "no-network")
+        return losses
 
     def dependencies(self, device: str) -> set[str]:
         """Return the switches of a device, and everything that feeds it or them."""
@@ -54,8 +56,9 @@ class Topology:
         lost: set[str] = set()
         for network in self._networks:
             if not network.isdisjoint(dead):
-                parts = self._connected_groups(network - dead)
-                lost |= network - max(parts, key=lambda part: (self._count_nodes(part, dead), len(part)), default=set())
+                parts = self._connected_groups(network - dead) or [set()]
+                surviving = max(parts, key=lambda part: (self._count_nodes(part, dead), len(part)))
+                lost |= network - surviving
         return lost | {server for switch in lost for server in self._servers[switch] if self._switches[server] <= lost}
 
     def _count_nodes(self, switches: set[str], dead: set[str]) -> int:

@@ -30,7 +30,7 @@ MODULES: Final[dict[ModuleName, Definition]] = {
         "UNION SELECT text FROM reservation",
         "girginosvm net list",
     ),
-    "dcim": Definition("Sites, racks, devices and cables"),
+    "dcim": Definition("Sites, racks, devices and cables", "SELECT name FROM site", "girginosvm dcim site list"),
     "vpc": Definition(
         "Private networks across nodes", "SELECT name FROM network WHERE kind = 'vpc'", "girginosvm vpc list"
     ),

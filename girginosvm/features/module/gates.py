@@ -5,6 +5,10 @@ from __future__ import annotations
 from girginosvm.core.action import Command
 from girginosvm.core.licences import ModuleName
 from girginosvm.features.batch.commands import BatchCommand
+from girginosvm.features.dcim.cable_commands import AddCable
+from girginosvm.features.dcim.device_commands import AddDevice
+from girginosvm.features.dcim.rack_commands import AddRack
+from girginosvm.features.dcim.site_commands import AddSite
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.ipam.reservations import ReserveAddress
 from girginosvm.features.migration.commands import MigrateVm
@@ -35,6 +39,8 @@ def _needed_module(tx: Tx, command: Command) -> ModuleName | None:
             return "ipam"
         case ImportNetworks() | ReserveAddress():
             return "ipam"
+        case AddSite() | AddRack() | AddDevice() | AddCable():
+            return "dcim"
     return None
 
 

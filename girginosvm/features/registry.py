@@ -77,6 +77,7 @@ FEATURES: Final = (
     "portal",
     "quota",
     "usage",
+    "identity_provider",
     "self_service",
 )
 

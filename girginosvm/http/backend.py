@@ -36,6 +36,8 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     address: str = ""
     # An administrator set the password: the user may only change it.
     must_change_password: bool = False
+    # The user's role requires a second factor: the user may only set it up.
+    must_enable_second_factor: bool = False
     # This node has had no contact with a leader for so long that the token may be revoked, or the user disabled.
     is_isolated: bool = False
     # Another node forwards the request in the name of ``actor``.

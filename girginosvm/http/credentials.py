@@ -88,6 +88,9 @@ async def authenticate(request: web.Request, backend: Backend, *, public: bool, 
     caller = await backend.authenticate(token, client_address(request))
     if caller.must_change_password and not permission.startswith("self."):
         raise Forbidden("password-must-change", phrase("change your one-time password first: POST /v1/auth/password"))
+    if caller.must_enable_second_factor and not permission.startswith("self."):
+        detail = phrase("your role requires a second factor; set it up first")
+        raise Forbidden("second-factor-required", detail, hint="girginosvm user totp enable")
     return _as_viewer(caller, permission) if caller.is_isolated and request.method in _SAFE_METHODS else caller
 
 
@@ -161,7 +164,7 @@ class AccessRecheck:
             else:
                 caller = await self._backend.authenticate(self._caller.token, self._caller.address)
                 role = Role.VIEWER if caller.is_isolated or caller.actor is None else caller.actor.role
-                if not is_allowed(role, self._permission):
+                if caller.must_enable_second_factor or not is_allowed(role, self._permission):
                     return False
         except Unauthenticated:
             return False

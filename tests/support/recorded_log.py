@@ -80,6 +80,7 @@ from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_restore import record_cluster_restore
 from tests.support.recorded_scripts import record_scripts
+from tests.support.recorded_sign_ins import record_sign_ins
 from tests.support.recorded_storage_health import record_storage_health
 from tests.support.recorded_tenants import record_tenants
 from tests.support.recorded_updates import record_updates
@@ -118,6 +119,7 @@ def record_log(engine: Engine) -> None:
         record_customers,
         record_processors,
         record_users,
+        record_sign_ins,
         record_members,
         record_centers,
         record_portal,

@@ -119,7 +119,7 @@ def build_components(
     )
     context = _build_context(base, identity, keyring, reporter, membership, peers)
     register_preflight_checks(executor, context, leader_contact.is_isolated)
-    auth = _build_auth(base, propose, hashing_limiter, leader_contact)
+    auth = _build_auth(base, propose, keyring, hashing_limiter, leader_contact)
     bootstrap = ClusterBootstrap(
         base.config,
         auth,
@@ -240,11 +240,16 @@ def _build_membership(
 
 
 def _build_auth(
-    base: Dependencies, propose: Propose, hashing_limiter: HashingLimiter, leader_contact: LeaderContact
+    base: Dependencies,
+    propose: Propose,
+    keyring: Keyring,
+    hashing_limiter: HashingLimiter,
+    leader_contact: LeaderContact,
 ) -> AuthService:
     return AuthService(
         query_database=base.readers.read_inline,
         propose=propose,
+        decrypt=keyring.decrypt,
         clock=base.clock,
         random_source=base.random_source,
         hashing_limiter=hashing_limiter,

@@ -31,7 +31,7 @@ class PasswordVerifier:
     async def verify(self, account: Account | None, password: str, address: str) -> bool:
         """Return whether the account exists and has this password. Raises Unavailable if too many checks are
         waiting."""
-        stored_hash = account.password_hash if account else self._dummy_hash
+        stored_hash = account.password_hash if account and account.password_hash else self._dummy_hash
         return await self._hashing_limiter.run(
             self._matches_hash, stored_hash, password, source=normalize_source(address)
         )

@@ -19,10 +19,11 @@ _MAX_TRACKED_SOURCES: Final = 10_000
 
 
 class ReadOnlySession(msgspec.Struct, frozen=True):
-    """A session, and the hash of the password with which it began."""
+    """A session, and the hash of the password and the ID of the second factor with which it began."""
 
     owner: TokenOwner
     password_hash: str
+    factor: str
 
 
 class ReadOnlySessions:
@@ -46,13 +47,13 @@ class ReadOnlySessions:
         if len(self._attempts) > _MAX_TRACKED_SOURCES:
             del self._attempts[next(iter(self._attempts))]  # the one with the oldest attempt
 
-    def open(self, token_hash: str, owner: TokenOwner, address: str, password_hash: str) -> None:
+    def open(self, token_hash: str, owner: TokenOwner, address: str, password_hash: str, factor: str) -> None:
         """Begin a session of 30 minutes after a correct password."""
         self._attempts.pop(sign_in_attempts.normalize_source(address), None)
         now_ms = self._clock.monotonic_ms()
         self._sessions = {key: session for key, session in self._sessions.items() if session[1] > now_ms}
         viewer = msgspec.structs.replace(owner, role=Role.VIEWER)
-        self._sessions[token_hash] = (ReadOnlySession(viewer, password_hash), now_ms + DURATION_MS)
+        self._sessions[token_hash] = (ReadOnlySession(viewer, password_hash, factor), now_ms + DURATION_MS)
 
     def find(self, token_hash: str) -> ReadOnlySession | None:
         """Return a session that has not ended. The caller checks that its user may still sign in."""

@@ -1,10 +1,12 @@
-"""Users, their sessions, and API tokens."""
+"""Users, their sessions and second factors, and API tokens."""
 
 from typing import Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.auth import commands, queries, responses, schema, sessions, token_commands
+from girginosvm.features.auth import commands, queries, responses, schema, sessions, sign_in_settings, token_commands
+from girginosvm.features.auth.second_factor import commands as factor_commands
+from girginosvm.features.auth.second_factor import requests as factor_requests
 
 MANIFEST: Final = Feature(
     name="auth",
@@ -25,11 +27,24 @@ MANIFEST: Final = Feature(
         commands.DisableUser,
         commands.EnableUser,
         commands.UnlockUser,
+        factor_requests.EnableTotp,
+        factor_requests.ConfirmTotp,
+        factor_requests.ReplaceRecoveryCodes,
+        factor_requests.DisableTotp,
+        factor_requests.ShowSecondFactor,
+        factor_commands.ResetSecondFactor,
+        sign_in_settings.ShowSignInSettings,
+        sign_in_settings.SetSignInSettings,
         queries.ListTokens,
         token_commands.CreateToken,
         token_commands.RecordToken,
         token_commands.RevokeToken,
         sessions.RecordSignInAttempt,
+        sessions.WithdrawSignInAttempt,
+        factor_commands.BeginSecondFactor,
+        factor_commands.UseCode,
+        factor_commands.StoreRecoveryCodes,
+        factor_commands.RemoveSecondFactor,
         sessions.OpenSession,
         sessions.RotateSession,
         sessions.CloseSession,
@@ -38,7 +53,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(Holding("session", restore=Delete()),),
     schema_names={responses.Identity: "Self", responses.UserResult: "Made"},
-    admin_permissions=("token", "user"),
+    admin_permissions=("token", "user", "signin.change"),
     event_messages={
         "user.created": "user {email} was created with the role {role}",
         "user.password-set": "the password of {email} was changed",
@@ -46,6 +61,14 @@ MANIFEST: Final = Feature(
         "user.enabled": "user {email} was unlocked",
         "user.unlocked": "the failed sign-in attempts of {email} were cleared",
         "user.administrator": "{email} became an administrator and got a new password",
+        "user.role-set": "{email} got the role {role} from the identity provider",
+        "user.totp-enabled": "the second factor of {email} was set up",
+        "user.totp-disabled": "the second factor of {email} was turned off",
+        "user.totp-reset": "the second factor of {email} was reset",
+        "user.recovery-codes-replaced": "{email} got new recovery codes",
+        "user.recovery-code-used": "{email} used a recovery code; {count} are left",
+        "sign-in.codes-wrong": "{count} wrong codes in a row were entered for {email}; someone may know the password",
+        "sign-in.configured": "sessions last {length}; roles that need a second factor: {roles}",
         "session.opened": "{email} signed in from {address}",
         "session.opened.after": "{email} signed in from {address} after {count} failed attempts",
         "sign-in.locked": "sign-in of {email} from {address} was blocked for 15 minutes after {count} attempts",

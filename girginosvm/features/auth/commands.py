@@ -12,12 +12,14 @@ from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.auth import legacy, passwords, service, sign_in_attempts, token_ownership
+from girginosvm.features.auth import external_users, legacy, passwords, service, sign_in_attempts, token_ownership
 from girginosvm.features.auth.records import (
     Account,
     find_account_by_id,
 )
 from girginosvm.features.auth.responses import Disabled, RemainingSchedule, UserResult
+from girginosvm.features.auth.second_factor import service as second_factors
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -137,7 +139,8 @@ class SetPassword(Command, frozen=True, kw_only=True):
         passwords.check(self.password, self.user if "@" in self.user else "")
 
     def apply(self, tx: Tx) -> UserResult:
-        account = _get_user(tx, self.user)
+        account = get_user(tx, self.user)
+        external_users.require_local_password(tx, account.id)
         tx.execute(
             "UPDATE user SET password_hash = ?, must_change = ? WHERE id = ?",
             (self.password, int(self.must_change), self.user),
@@ -152,6 +155,7 @@ class SetPassword(Command, frozen=True, kw_only=True):
         """Forget the failed attempts and the known sources, since both concern the old password."""
         sign_in_attempts.clear_attempts(tx, account.email)
         sign_in_attempts.forget_sources(tx, account.id)
+        second_factors.clear_failures(tx, account.id)
 
 
 @since(level=3, before=legacy.no_schedules)
@@ -177,14 +181,19 @@ def _schedules_of(tx: Tx, email: str) -> tuple[RemainingSchedule, ...]:
 )
 class DisableUser(Command, frozen=True, kw_only=True):
     """The user cannot sign in any more. Ends all sessions of the user, and revokes the API and join tokens that the
-    user created. Schedules of the user keep running, and are listed. The last administrator cannot be locked."""
+    user created. Schedules of the user keep running, and are listed. The last local administrator cannot be
+    locked."""
 
     user: UserRef
     keep_tokens: Annotated[bool, field("Do not revoke the tokens that this user created.", since=2)] = False
 
     def apply(self, tx: Tx) -> Disabled:
-        account = _get_user(tx, self.user)
-        other = tx.one("SELECT 1 FROM user WHERE role = 'admin' AND disabled = 0 AND id <> ? LIMIT 1", (self.user,))
+        account = get_user(tx, self.user)
+        other = tx.one(
+            "SELECT 1 FROM user WHERE role = 'admin' AND disabled = 0 AND id <> ? "
+            "AND id NOT IN (SELECT user FROM external_user) LIMIT 1",  # those depend on their provider
+            (self.user,),
+        )
         if account.role is Role.ADMIN and other is None:
             raise SafetyCheckFailed(
                 "last-administrator",
@@ -218,7 +227,7 @@ class EnableUser(Command, frozen=True, kw_only=True):
     user: UserRef
 
     def apply(self, tx: Tx) -> UserResult:
-        account = _get_user(tx, self.user)
+        account = get_user(tx, self.user)
         service.allow_sign_in_again(tx, account.email)
         tx.execute("UPDATE user SET disabled = 0 WHERE id = ?", (self.user,))
         tx.event("user.enabled", "user", self.user, event_text("user.enabled", email=account.email))
@@ -236,20 +245,22 @@ class EnableUser(Command, frozen=True, kw_only=True):
     examples=("girginosvm user unlock ada@example.org",),
 )
 class UnlockUser(Command, frozen=True, kw_only=True):
-    """After too many failed attempts, sign-in is blocked for 15 minutes. This command allows it again at once, from all
-    addresses. For a user who was locked with `user disable`, run `user enable`."""
+    """After too many wrong passwords or codes, sign-in is blocked for 15 minutes. This command allows it again at once,
+    from all addresses. For a user who was locked with `user disable`, run `user enable`."""
 
     user: UserRef
 
     def apply(self, tx: Tx) -> UserResult:
-        account = _get_user(tx, self.user)
+        account = get_user(tx, self.user)
         sign_in_attempts.clear_attempts(tx, account.email)
+        second_factors.clear_failures(tx, account.id)
         tx.event("user.unlocked", "user", self.user, event_text("user.unlocked", email=account.email))
         return UserResult(self.user)
 
 
-def _get_user(tx: Tx, user: str) -> Account:
-    account = find_account_by_id(tx, user)
+def get_user(db: Database, user: str) -> Account:
+    """Return the account with this ID. Raises NotFound ``user-missing``."""
+    account = find_account_by_id(db, user)
     if account is None:
         raise NotFound("user-missing", phrase("user {user} does not exist", user=user))
     return account

@@ -20,7 +20,9 @@ from girginosvm.state.records import Record
 
 _USERS: Final = (
     "SELECT id, created_index, email, role, must_change, disabled, created_at_ms, (SELECT count(*) FROM session "
-    "WHERE session.user = user.id AND expires_at_ms > {now:d}) AS sessions FROM user"
+    "WHERE session.user = user.id AND expires_at_ms > {now:d}) AS sessions, "
+    "EXISTS (SELECT 1 FROM second_factor f WHERE f.user = user.id AND confirmed) AS second_factor, "
+    "ifnull((SELECT provider FROM external_user e WHERE e.user = user.id), '') AS provider FROM user"
 )
 _TOKENS: Final = (
     "SELECT id, created_index, name, role, created_by, created_at_ms, expires_at_ms, revoked_at_ms, CASE "
@@ -39,6 +41,8 @@ class _ListedUser(Record, frozen=True, kw_only=True):
     disabled: bool
     created_at_ms: int
     sessions: int
+    second_factor: bool
+    provider: str
 
 
 class _ListedToken(Token, frozen=True, kw_only=True):
@@ -52,7 +56,7 @@ class ListUsers(ListQuery, frozen=True, kw_only=True):
     """Includes locked users."""
 
     def fetch(self, reader: Reader) -> responses.Users:
-        columns = {name: name for name in ("id", "email", "role", "disabled", "sessions")}
+        columns = {name: name for name in ("id", "email", "role", "disabled", "sessions", "second_factor", "provider")}
         rows, next_cursor = load_page(
             _ListedUser, reader, _USERS.format(now=reader.log_time_ms), {**columns, "created_at": "created_at_ms"}, self
         )
@@ -94,6 +98,8 @@ def _to_user(row: _ListedUser) -> responses.User:
         disabled=row.disabled,
         must_change_password=row.must_change,
         sessions=row.sessions,
+        second_factor=row.second_factor,
+        provider=row.provider,
         created_at=rfc3339(row.created_at_ms),
     )
 

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from girginosvm.core.access import Role
 from girginosvm.state.records import Database, Record
+
+# The roles that a user can have, the highest first. Others are only for API tokens.
+USER_ROLES: Final = (Role.ADMIN, Role.OPERATOR, Role.VIEWER)
 
 
 class Account(Record, frozen=True, kw_only=True):

@@ -6,7 +6,8 @@ import msgspec
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True):
-    """A user. ``disabled``: the user is locked. ``sessions``: number of active sessions."""
+    """A user. ``disabled``: the user is locked. ``sessions``: number of active sessions. ``provider``: the identity
+    provider through which the user signs in; empty for a local user."""
 
     id: str
     email: str
@@ -15,6 +16,8 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     must_change_password: bool
     sessions: int
     created_at: str
+    second_factor: bool = False
+    provider: str = ""
 
 
 class Users(msgspec.Struct, frozen=True):
@@ -53,6 +56,7 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
     email: str
     role: str
     must_change_password: bool
+    must_enable_second_factor: bool = False
 
 
 class OwnSession(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,12 +86,17 @@ class NewToken(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """The user or API token that sent the request."""
+    """The user or API token that sent the request. ``uses_password`` is false for users of OpenID Connect."""
 
     kind: str
     name: str
     role: str
     must_change_password: bool
+    must_enable_second_factor: bool = False
+    second_factor: bool = False
+    recovery_codes_left: int = 0
+    provider: str = ""
+    uses_password: bool = False
 
 
 class UserResult(msgspec.Struct, frozen=True):

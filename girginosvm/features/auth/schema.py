@@ -61,4 +61,23 @@ DROP TABLE token_before;
 """,
         level=3,
     ),
+    SchemaChange(
+        4,
+        """
+CREATE TABLE sign_in_settings (one INTEGER PRIMARY KEY CHECK (one = 1), session_ms INTEGER NOT NULL) STRICT;
+CREATE TABLE second_factor_role (role TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE second_factor (
+  user TEXT PRIMARY KEY, id TEXT NOT NULL, sealed_secret TEXT NOT NULL, confirmed INTEGER NOT NULL DEFAULT 0,
+  last_step INTEGER NOT NULL DEFAULT 0, failures INTEGER NOT NULL DEFAULT 0, failed_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE recovery_code (
+  user TEXT NOT NULL, code_hash TEXT NOT NULL, PRIMARY KEY (user, code_hash)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE external_user (
+  user TEXT PRIMARY KEY, provider TEXT NOT NULL, subject TEXT NOT NULL, login TEXT NOT NULL,
+  UNIQUE (provider, subject)
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

@@ -10,7 +10,7 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.text import lowercase_email
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.auth import legacy, passwords, sign_in_attempts, token_ownership
+from girginosvm.features.auth import external_users, legacy, passwords, sign_in_attempts, token_ownership
 from girginosvm.features.auth.records import (
     Session,
     find_account,
@@ -114,6 +114,7 @@ def set_administrator(tx: Tx, email: str, password_hash: str) -> None:
             created_at_ms=tx.log_time_ms,
         )
     else:
+        external_users.require_local_password(tx, row.id)
         tx.execute(
             "UPDATE user SET role = ?, password_hash = ?, must_change = 0, disabled = 0 WHERE id = ?",
             (Role.ADMIN.value, password_hash, row.id),

@@ -112,6 +112,13 @@ def record_success(tx: Tx, user: str, email: str, address: str) -> int:
     return max(0, attempts - 1)
 
 
+def withdraw_attempt(tx: Tx, email: str, address: str) -> None:
+    """Take one attempt off the counters, because its password was correct."""
+    source = normalize_source(address)
+    for key in ((email, source), ("", source), (email, "")):
+        tx.execute("UPDATE sign_in_attempt SET count = max(0, count - 1) WHERE email = ? AND address = ?", key)
+
+
 def clear_attempts(tx: Tx, email: str) -> None:
     """Forget all attempts for this account, from every source."""
     tx.execute("DELETE FROM sign_in_attempt WHERE email = ?", (email,))

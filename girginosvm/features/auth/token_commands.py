@@ -9,7 +9,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.auth import responses, token_ownership
+from girginosvm.features.auth import external_users, responses, token_ownership
 from girginosvm.features.auth.records import (
     find_token,
     find_token_by_name,
@@ -49,6 +49,7 @@ class RecordToken(Command, frozen=True, kw_only=True, rename={"reuse_existing": 
         return 3 if self.role == "billing" else 1
 
     def apply(self, tx: Tx) -> Answer:
+        external_users.check_may_create_token(tx)
         row = find_token_by_name(tx, self.name)
         if row is not None and self.reuse_existing:
             return {"token": row.id, "expires_at_ms": row.expires_at_ms}

@@ -43,6 +43,7 @@ async def create_token(node: LogNode, key: str, user: str = "p1", request: Creat
     auth = AuthService(
         query_database=node.readers.read_inline,
         propose=node.executor.execute,
+        decrypt=str,
         clock=SystemClock(),
         random_source=SystemRandomSource(),
         hash_time_cost=1,

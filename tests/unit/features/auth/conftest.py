@@ -13,7 +13,7 @@ from argon2 import PasswordHasher
 from girginosvm.core.access import Actor
 from girginosvm.core.action import Command
 from girginosvm.core.clock import SystemRandomSource
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import NoQuorum, Problem
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.api.authentication import AuthService
 from girginosvm.features.auth import commands, responses, sessions
@@ -33,10 +33,12 @@ class SignIn:
         self.engine = engine
         self.proposed: list[str] = []
         self.log_output = io.StringIO()
+        self.has_leader = True
         self.clock_offset_ms = 0  # error of the wall clock
         self.service = AuthService(
             query_database=self.read,
             propose=self.propose,
+            decrypt=str,
             clock=self,
             random_source=SystemRandomSource(),
             hash_time_cost=1,
@@ -53,6 +55,8 @@ class SignIn:
         return fetch(self.engine.reader)
 
     async def propose(self, command: Command, actor: Actor, **_: object) -> Result:
+        if not self.has_leader:
+            raise NoQuorum("no-leader", "the cluster has no leader")
         self.proposed.append(type(command).action.name)
         if "password" in command.__struct_fields__:
             command = msgspec.structs.replace(command, password=FAST_HASHER.hash(command.password))

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import subprocess
 from urllib.parse import parse_qs, unquote, urlsplit
 
 import pytest
 
 from girginosvm.core.clock import SystemRandomSource
 from girginosvm.features.auth.second_factor import recovery_codes, totp
+from tests.support.identity_servers import oathtool
 
 SECRET = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"  # RFC 6238, appendix B
 NOW_MS = 1_111_111_109_000
 STEP = NOW_MS // totp.STEP_MS
-
-
-def oathtool(secret: str, wall_ms: int) -> str:
-    command = ["oathtool", "--totp", "--base32", f"--now=@{wall_ms // 1000}", secret]
-    return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
 
 
 @pytest.mark.parametrize(("steps", "is_accepted"), [(-2, False), (-1, True), (0, True), (1, True), (2, False)])

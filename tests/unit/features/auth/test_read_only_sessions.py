@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from girginosvm.core.errors import NoQuorum
 from girginosvm.daemon.api.read_only_sessions import DURATION_MS
 from girginosvm.features.auth import commands, sessions
 from tests.unit.features.auth.conftest import ADDRESS, FAST_HASHER, PASSWORD, SignIn
@@ -18,11 +15,7 @@ EMAIL = "jo@example.net"
 def isolated(sign_in: SignIn) -> SignIn:
     """Return the service without a leader; its user is an administrator."""
     sign_in.engine.run(commands.CreateUser(email="one-time@example.net", password=FAST_HASHER.hash(PASSWORD)))
-
-    async def propose(*_: Any, **__: Any) -> Any:
-        raise NoQuorum("no-leader", "the cluster has no leader")
-
-    sign_in.service._propose = propose
+    sign_in.has_leader = False
     return sign_in
 
 

@@ -13,6 +13,7 @@ from argon2 import extract_parameters
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Conflict, Forbidden, Problem, SafetyCheckFailed, Unauthenticated
 from girginosvm.features.auth import commands, queries, sessions, sign_in_attempts, token_commands
+from girginosvm.features.auth.sign_in_settings import DEFAULT_SESSION_MS, MAX_SESSION_MS
 from girginosvm.features.auth.tokens import digest
 from girginosvm.http.backend import Caller
 from tests.support.feature_engine import Engine
@@ -44,7 +45,7 @@ async def test_correct_password_opens_session_for_eight_hours(sign_in: SignIn):
     caller = await sign_in.service.authenticate(session.token, ADDRESS)
     assert caller.actor is not None
     assert (caller.actor.kind, caller.actor.role) == ("session", Role.OPERATOR)
-    sign_in.engine.ahead_ms = sessions.SESSION_DURATION_MS + 1000
+    sign_in.engine.ahead_ms = DEFAULT_SESSION_MS + 1000
     assert await sign_in.error_code(sign_in.service.authenticate(session.token, ADDRESS)) == "token-invalid"
 
 
@@ -115,7 +116,7 @@ async def test_successful_sign_in_resets_failures(sign_in: SignIn):
 async def test_session_is_renewed_once_in_last_five_minutes(sign_in: SignIn):
     session = await sign_in.login("jo@example.net")
     assert await sign_in.error_code(sign_in.send_as(session.token, sessions.Refresh())) == "refresh-too-early"
-    sign_in.engine.ahead_ms = sessions.SESSION_DURATION_MS - sessions.REFRESH_WINDOW_MS + 1000
+    sign_in.engine.ahead_ms = DEFAULT_SESSION_MS - sessions.REFRESH_WINDOW_MS + 1000
     new = await sign_in.send_as(session.token, sessions.Refresh())
     assert new.token != session.token
     assert await sign_in.error_code(sign_in.send_as(session.token, sessions.Refresh())) == "token-invalid"
@@ -172,14 +173,14 @@ async def test_wrong_clock_does_not_change_session_or_lock_duration(sign_in: Sig
     sign_in.clock_offset_ms = offset_days * 24 * 3600 * 1000
     session = await sign_in.login("jo@example.net")
     ends_ms = datetime.fromisoformat(session.expires_at).timestamp() * 1000
-    assert ends_ms == pytest.approx(sign_in.wall_ms() + sessions.SESSION_DURATION_MS, abs=5_000)
+    assert ends_ms == pytest.approx(sign_in.wall_ms() + DEFAULT_SESSION_MS, abs=5_000)
     for _ in range(sign_in_attempts.MAX_ATTEMPTS):
         assert await sign_in.error_code(sign_in.login("jo@example.net", "wrong")) == "sign-in-failed"
     with pytest.raises(Unauthenticated) as caught:
         await sign_in.login("jo@example.net")
     assert sign_in_attempts.LOCKOUT_MS - 5_000 <= caught.value.retry_after_s * 1000 <= sign_in_attempts.LOCKOUT_MS
     assert await sign_in.service.authenticate(session.token, ADDRESS)
-    sign_in.engine.ahead_ms = sessions.SESSION_DURATION_MS + 1000
+    sign_in.engine.ahead_ms = DEFAULT_SESSION_MS + 1000
     assert await sign_in.error_code(sign_in.service.authenticate(session.token, ADDRESS)) == "token-invalid"
     sign_in.clock_offset_ms -= 3 * 24 * 3600 * 1000
     assert await sign_in.error_code(sign_in.service.authenticate(session.token, ADDRESS)) == "token-invalid"
@@ -194,7 +195,7 @@ async def test_renewed_session_ends_after_one_day(sign_in: SignIn):
     session = await sign_in.send_as(session.token, sessions.Refresh())
     assert await sign_in.error_code(sign_in.send_as(session.token, sessions.Refresh())) == "session-ends"
     assert await sign_in.service.authenticate(session.token, ADDRESS)
-    sign_in.engine.ahead_ms = sessions.MAX_SESSION_MS + 1000
+    sign_in.engine.ahead_ms = MAX_SESSION_MS + 1000
     assert await sign_in.error_code(sign_in.service.authenticate(session.token, ADDRESS)) == "token-invalid"
 
 

@@ -1,0 +1,134 @@
+"""Asks identity providers who somebody is, and opens the sessions of their users."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Final
+
+from girginosvm.core.errors import Forbidden, NotFound, Unauthenticated, Unavailable
+from girginosvm.core.system.server_connection import SendError
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor
+from girginosvm.features.auth import sign_in_attempts
+from girginosvm.features.auth.tokens import digest
+from girginosvm.features.identity_provider import records, redirects, requests, responses
+from girginosvm.features.identity_provider.commands import EndExternalSessions, OpenExternalSession
+from girginosvm.features.identity_provider.protocols import ldap, oidc
+from girginosvm.features.identity_provider.protocols.id_token import RejectedError
+from girginosvm.features.identity_provider.records import Identity, Provider
+from girginosvm.features.identity_provider.roles import role_of
+from girginosvm.http.backend import Result
+
+# Sign-ins that may wait for one provider on this node. One address gets half of them.
+_MAX_WAITING: Final = 16
+_VERIFIER_BYTES: Final = 32
+
+
+class ProviderSignIn:
+    """A provider that hangs delays only its own users: nothing here is shared with local users."""
+
+    def __init__(self, context: SignInContext) -> None:
+        self._context = context
+        self._waiting: list[tuple[str, str]] = []  # provider and source
+
+    async def list_options(self) -> Result:
+        """Return the providers that the sign-in page offers."""
+        providers = await self._context.read(records.all_providers)
+        options = [responses.SignInOption(name=row.name, kind=row.kind, label=row.label) for row in providers]
+        return Result(value=responses.SignInOptions(options))
+
+    async def check_password(self, provider: Provider, name: str, password: str, address: str) -> Identity | None:
+        """Return the user of an LDAP directory who has this name and password, or None."""
+        with self._asking(provider, address):
+            return await ldap.authenticate(provider.settings, self._secret(provider), name, password)
+
+    async def start(self, request: requests.StartProviderSignIn, address: str) -> Result:
+        """Return where the browser signs in, and what it has to bring back."""
+        provider, redirect_uri = await self._find_oidc(request.provider, request.origin)
+        flow = oidc.Flow(self._context.new_secret("", _VERIFIER_BYTES), redirect_uri)
+        with self._asking(provider, address):
+            url = await oidc.authorization_url(provider.settings, flow)
+        return Result(value=responses.ProviderRedirect(url=url, verifier=flow.verifier))
+
+    async def finish(self, request: requests.FinishProviderSignIn, address: str) -> Result:
+        """Open a session for the code with which the browser has returned."""
+        provider, redirect_uri = await self._find_oidc(request.provider, request.origin)
+        flow, answer = oidc.Flow(request.verifier, redirect_uri), oidc.Answer(request.code, request.state, request.iss)
+        now_s = self._context.clock.wall_ms() // 1000
+        try:
+            with self._asking(provider, address):
+                identity = await oidc.identify(provider.settings, self._secret(provider), flow, answer, now_s)
+        except RejectedError as error:
+            self._context.log.warning("sign-in.rejected", provider=provider.name, address=address, why=str(error))
+            detail = phrase("the answer of the identity provider is not accepted: {reason}", reason=error.reason)
+            raise Unauthenticated("provider-rejected", detail, hint=phrase("sign in again")) from None
+        await self.require_role(provider, identity, address)
+        return await self.open_session(provider, identity, address)
+
+    async def require_role(self, provider: Provider, identity: Identity, address: str) -> None:
+        """Raise Forbidden ``role-missing`` unless a group of the user has a role. That also ends earlier sessions."""
+        if role_of(provider.settings, identity.groups) is not None:
+            return
+        groups = ", ".join(identity.groups)[:2000]
+        self._context.log.warning("sign-in.no-role", provider=provider.name, account=identity.name, groups=groups)
+        command = EndExternalSessions(provider=provider.id, subject=identity.subject)
+        await self._context.propose(command, node_actor(address))
+        raise Forbidden(
+            "role-missing",
+            phrase("{name} is in no group that has a role in this cluster", name=identity.name),
+            hint=phrase("ask an administrator"),
+        )
+
+    async def open_session(
+        self, provider: Provider, identity: Identity, address: str, *, attempted: str = "", factor: str = ""
+    ) -> Result:
+        """Open the session of a user who has a role. ``attempted`` is the name under which the attempt was counted."""
+        token, role = self._context.new_session_token(), role_of(provider.settings, identity.groups)
+        assert role is not None
+        command = OpenExternalSession(
+            provider=provider.id,
+            revision=provider.revision,
+            subject=identity.subject,
+            name=identity.name,
+            login=identity.login,
+            role=role,
+            token_hash=digest(token),
+            address=address,
+            attempted=attempted,
+            factor=factor,
+        )
+        name = await self._context.read(lambda reader: records.user_name(reader, provider, identity))
+        return await self._context.session_result(
+            await self._context.propose(command, node_actor(address, name)), token
+        )
+
+    async def _find_oidc(self, name: str, origin: str) -> tuple[Provider, str]:
+        provider = await self._context.read(lambda reader: records.find_provider(reader, name))
+        if provider is None or provider.kind != "oidc":
+            raise NotFound("provider-missing", phrase("identity provider {name} does not exist", name=repr(name)))
+        return provider, await self._context.read(lambda reader: redirects.uri_at(reader, provider.name, origin))
+
+    def _secret(self, provider: Provider) -> str:
+        return self._context.decrypt(provider.sealed_secret)
+
+    @contextlib.contextmanager
+    def _asking(self, provider: Provider, address: str) -> Iterator[None]:
+        """Limit the waiting sign-ins, and keep the reason of a failure from a caller who has not signed in."""
+        place = (provider.id, sign_in_attempts.normalize_source(address))
+        count = sum(waiting == provider.id for waiting, _ in self._waiting)
+        if count >= _MAX_WAITING or self._waiting.count(place) >= _MAX_WAITING / 2:
+            detail = phrase("too many sign-ins at once: {max_waiting} are waiting", max_waiting=count)
+            raise Unavailable("sign-in-busy", detail, retry_after_s=2)
+        self._waiting.append(place)
+        try:
+            yield
+        except SendError as error:
+            self._context.log.warning("sign-in.provider-failed", provider=provider.name, why=error.reason.text)
+            raise Unavailable(
+                "provider-unavailable",
+                phrase("the identity provider {name} cannot be asked; local users can sign in", name=provider.name),
+                hint=f"girginosvm auth provider test {provider.name}",
+            ) from None
+        finally:
+            self._waiting.remove(place)

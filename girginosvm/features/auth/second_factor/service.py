@@ -1,0 +1,91 @@
+"""Reads and deletes the second factors of operators, and limits how many wrong codes can be tried.
+
+Wrong codes have a counter of their own, for the account and from all addresses. Only a correct code resets it: whoever
+guesses codes knows the password, which resets the counters of ``sign_in_attempts``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.errors import Conflict, Unauthenticated
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.state.records import Database, Record
+from girginosvm.state.tx import Tx
+
+# After this many wrong codes in a row, one code can be tried in each pause. Recovery codes work at any time.
+MAX_FAILURES: Final = 10
+PAUSE_MS: Final = 15 * 60 * 1000
+
+
+class SecondFactor(Record, frozen=True, kw_only=True):
+    """The secret that a user's app shares. It counts once it is ``confirmed`` by a first code."""
+
+    id: str
+    user: str
+    sealed_secret: str
+    confirmed: bool
+    last_step: int  # the time step of the last code that was accepted
+    failures: int
+    failed_at_ms: int
+
+
+def find(db: Database, user: str) -> SecondFactor | None:
+    """Return the second factor of a user, also one that is not confirmed yet."""
+    return db.load_one(SecondFactor, "SELECT * FROM second_factor WHERE user = ?", (user,))
+
+
+def find_confirmed(db: Database, user: str) -> SecondFactor | None:
+    """Return the second factor that a sign-in of this user needs, or None."""
+    factor = find(db, user)
+    return factor if factor and factor.confirmed else None
+
+
+def missing_error() -> Conflict:
+    """Return the error for a request about a second factor that does not exist, or was replaced meanwhile."""
+    return Conflict(
+        "second-factor-missing", phrase("this user has no second factor"), hint="girginosvm user totp enable"
+    )
+
+
+def must_set_up(db: Database, user: str) -> bool:
+    """Return whether the role of a user requires a second factor that the user does not have.
+
+    Users of OpenID Connect providers need none: the provider decides how they prove who they are.
+    """
+    sql = (
+        "SELECT 1 FROM user JOIN second_factor_role USING (role) WHERE id = ?1 "
+        "AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed) "
+        "AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"
+    )
+    return db.one(sql, (user,)) is not None
+
+
+def has_recovery_code(db: Database, user: str, code_hash: str) -> bool:
+    """Return whether a user has this recovery code, and has not used it."""
+    return db.one("SELECT 1 FROM recovery_code WHERE user = ? AND code_hash = ?", (user, code_hash)) is not None
+
+
+def count_recovery_codes(db: Database, user: str) -> int:
+    """Return how many recovery codes a user has left."""
+    return int(db.value("SELECT count(*) FROM recovery_code WHERE user = ?", (user,)))
+
+
+def check_pause(failures: int, failed_at_ms: int, now_ms: int) -> None:
+    """Raise Unauthenticated ``locked-out`` if no code may be tried now."""
+    left_ms = failed_at_ms + PAUSE_MS - now_ms
+    if failures >= MAX_FAILURES and left_ms > 0:
+        seconds = -(-left_ms // 1000)
+        detail = phrase("too many wrong codes; try again in {seconds} s, or enter a recovery code", seconds=seconds)
+        raise Unauthenticated("locked-out", detail, retry_after_s=seconds)
+
+
+def clear_failures(tx: Tx, user: str) -> None:
+    """Forget the wrong codes of a user."""
+    tx.execute("UPDATE second_factor SET failures = 0 WHERE user = ?", (user,))
+
+
+def delete(tx: Tx, user: str) -> None:
+    """Delete the second factor and the recovery codes of a user."""
+    tx.execute("DELETE FROM recovery_code WHERE user = ?", (user,))
+    tx.execute("DELETE FROM second_factor WHERE user = ?", (user,))

@@ -70,9 +70,9 @@ def test_feature_level_and_vm_state_reasons_are_turkish(open_page: Any) -> None:
     assert "shutdown" not in page.inner_text("#detail")
 
 
-@pytest.mark.parametrize("half", [0, 1])  # the page shows 200 events at first
-def test_events_are_turkish(open_page: Any, replace_rows: Any, half: int) -> None:
-    messages = all_messages("event")[half::2]
+@pytest.mark.parametrize("third", [0, 1, 2])  # the page shows 200 events at first
+def test_events_are_turkish(open_page: Any, replace_rows: Any, third: int) -> None:
+    messages = all_messages("event")[third::3]
     replace_rows("events", (event_row(n, item) for n, item in enumerate(messages)))
     page = open_page("#/events", locale="tr-TR")
     page.set_viewport_size({"width": 1440, "height": 60 * len(messages)})  # the table builds only visible rows

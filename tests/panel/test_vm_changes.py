@@ -359,7 +359,7 @@ def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: N
         expect(page.locator(".detail-body")).to_contain_text("This VM was adopted")
         expect(page.locator(".detail-body").get_by_role("button", name="…")).to_have_count(0)
     button(page, "Edit…").click()
-    expect(page.locator("dialog .row > label")).to_have_text(["Name", "Tags", "Notes", "External ID"])
+    expect(page.locator("dialog .row > label")).to_have_text(["Name", "Project", "Tags", "Notes", "External ID"])
     page.unroute(f"**/v1/vms/{vm}")
 
 

@@ -74,7 +74,7 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
 
 
 @action(
-    "PATCH /v1/quota",
+    "PATCH /v1/quotas",
     cli="quota set",
     permission="quota.change",
     summary="Set or remove limits of a customer or project",

@@ -99,6 +99,8 @@ class ShowQuota(Query, frozen=True, kw_only=True):
 class ShowCustomerQuota(Query, frozen=True, kw_only=True):
     """The use is that of all its projects."""
 
+    etag_rows = (("quota", "customer"),)
+
     customer: CustomerRef
 
     def fetch(self, reader: Reader) -> Quota:

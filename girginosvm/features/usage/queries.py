@@ -140,6 +140,8 @@ class ListUsageIntervals(_UsageQuery, frozen=True, kw_only=True):
 class ShowTraffic(Query, frozen=True, kw_only=True):
     """Nodes report it every 15 minutes. Traffic in VPCs does not count. Days and months are those of UTC."""
 
+    etag_rows = (("traffic", "vm"), ("vm_option", "vm"))
+
     vm: VmRef
 
     def fetch(self, reader: Reader) -> traffic.VmTraffic:

@@ -32,7 +32,7 @@ LEFT_OUT = {
     "it only records that a script has run": {"script"},
     "it needs a stopped VM with UEFI, and changes no disk; see test_uefi_reset.py": {"ResetUefi"},
     "a backup of the center concerns no VM": {"center_backup"},
-    "the settings of the tenant portal concern no VM": {"portal"},
+    "the settings and the users of the tenant portal concern no VM": {"portal", "tenant"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it follows a restore of the center; see test_restored_center.py": {"cluster_restore", "ReturnSettings"},
     "it only writes or prunes the history, which the walk reads": {"RecordConsole", "PruneHistory", "SetRetention"},

@@ -1,5 +1,9 @@
 // The sections of a customer's page, in their order. Each takes the customer and returns {element, end()}.
+import { quotaSection } from "../usage/quota.js";
+import { usageSection } from "../usage/usage.js";
 import { projectList } from "./projects.js";
 import { vmList } from "./customer_vms.js";
 
-export const SECTIONS = [vmList, projectList];
+const ofCustomer = (section) => (customer) => section({ customer: customer.id }, customer.name);
+
+export const SECTIONS = [ofCustomer(quotaSection), vmList, projectList, ofCustomer(usageSection)];

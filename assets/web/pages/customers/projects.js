@@ -3,6 +3,7 @@ import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { number, t } from "../../i18n.js";
+import { editQuota } from "../usage/quota.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { customersTab } from "./customer_frame.js";
 
@@ -31,6 +32,7 @@ function projectLine(project) {
     [detail(project.customer || t("project.no-customer"), ...counts, project.notes)],
     moreMenu(project.name, [
       ["project-change", "project.change", () => change(project)],
+      ["quota.change", "quota.change", () => editQuota({ project: project.id }, project.name)],
       ["project-delete", "project.delete", remove, true],
     ]),
   );

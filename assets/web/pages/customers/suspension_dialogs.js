@@ -7,7 +7,7 @@ await loadTexts("customers");
 const whyField = () => ({ why: { type: "string", maxLength: 200, ...named("suspend-why") } });
 
 function menuItem(noun, { id, name }, isSuspended) {
-  const key = `${noun}-${isSuspended ? "unsuspend" : "suspend"}`;
+  const key = isSuspended ? `${noun}-unsuspend` : `${noun}-suspend`;
   const action = `${isSuspended ? "Unsuspend" : "Suspend"}${noun === "vm" ? "Vm" : "Customer"}`;
   const extraFields = isSuspended ? {} : whyField();
   const options = { fixed: { [noun]: id }, extraFields, danger: !isSuspended };

@@ -8,6 +8,7 @@ import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
+import { get } from "../../http.js";
 import { bytes, loadTexts, number, t } from "../../i18n.js";
 
 await loadTexts("usage");
@@ -58,6 +59,15 @@ function changeQuota(owner, name, lines) {
   );
 }
 
+const pathOf = (owner) => `/v1/quota?${new URLSearchParams(owner)}`;
+
+/** Load the quota of `owner`, which is {customer: ID} or {project: ID}, and open the dialog that changes it. */
+export const editQuota = (owner, name) =>
+  get(pathOf(owner)).then(
+    ({ items }) => changeQuota(owner, name, items),
+    (problem) => toast(problem.message, "fault"),
+  );
+
 /** `owner` is {customer: ID} or {project: ID}, and `name` its name. Returns {element, end()}. */
 export function quotaSection(owner, name) {
   const error = errorBox();
@@ -72,6 +82,6 @@ export function quotaSection(owner, name) {
       others.length ? h("p", { class: "muted pad" }, t("quota.others", { amounts: others.join(" · ") })) : "",
     ]);
   }
-  const { end } = liveAnswer(`/v1/quota?${new URLSearchParams(owner)}`, ["quota"], show, error.show);
+  const { end } = liveAnswer(pathOf(owner), ["quota"], show, error.show);
   return { element: h("div", {}, error.box, body), end };
 }

@@ -76,6 +76,7 @@ from tests.support.recorded_offers import record_offers
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_portal import record_portal
 from tests.support.recorded_processors import record_processors
+from tests.support.recorded_racks import record_racks
 from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_restore import record_cluster_restore
@@ -104,6 +105,7 @@ def record_log(engine: Engine) -> None:
         record_hosting_networks,
         record_vms,
         record_nodes,
+        record_racks,
         record_migrations,
         record_unmanaged_vms,
         record_vm_changes,

@@ -1256,6 +1256,7 @@ export default {
   "checked.operations": "Operations",
   "checked.nodes": "Nodes",
   "checked.releases": "Releases",
+  "checked.racks": "Racks",
   "checked.alert-channels": "Alert channels",
   "checked.backup-policies": "Backup policies",
   "checked.tokens": "API tokens",

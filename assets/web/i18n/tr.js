@@ -1256,6 +1256,7 @@ export default {
   "checked.operations": "İşlemler",
   "checked.nodes": "Düğümler",
   "checked.releases": "Sürümler",
+  "checked.racks": "Kabinetler",
   "checked.alert-channels": "Alarm kanalları",
   "checked.backup-policies": "Yedekleme ilkeleri",
   "checked.tokens": "API belirteçleri",

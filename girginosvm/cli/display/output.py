@@ -37,6 +37,10 @@ _TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
 }
 # The columns of nested lists.
 _NESTED_COLUMNS: Final = {
+    "cables": COLUMNS["dcim cable list"],
+    "device_list": ("unit", "height", "face", "name", "kind", "node", "state", "model"),
+    "lost_devices": ("name", "rack", "node", "loss"),
+    "rack_list": ("name", "room", "row", "units", "free_units", "devices", "nodes"),
     "outcomes": ("vm", "node", "outcome", "detail"),
     "operations": ("kind", "state", "step", "created_at", "finished_at", "problem", "id"),
 }

@@ -19,6 +19,7 @@ from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster_restore.queries import count_missing
 from girginosvm.features.context import NodeContext
+from girginosvm.features.dcim.shared_risks import SharedRisk, find_shared_risks
 from girginosvm.features.diagnostics import facts
 from girginosvm.features.firewall.size_limit import oversized_firewalls
 from girginosvm.features.ha.queries import all_protections
@@ -49,6 +50,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     replication: facts.Replication | None = None
     replication_network: facts.ReplicationNetwork | None = None
     failover: facts.Failover | None = None
+    shared_risks: tuple[SharedRisk, ...] | None = None
     vms_missing_since_restore: int | None = None
     vms_with_damaged_backups: tuple[str, ...] = ()
     vms_with_failed_backup_checks: tuple[str, ...] = ()
@@ -130,6 +132,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         vms_with_failed_restore_tests=restore_tests.vms_with_failed_tests(reader),
         vms_with_postponed_restore_tests=restore_tests.vms_with_postponed_tests(reader),
         oversized_firewalls=oversized_firewalls(reader),
+        shared_risks=find_shared_risks(reader),
         late_policies=late_policies(reader),
         alert_channels=channel_health(reader, now_ms),
         running_operations=tuple(

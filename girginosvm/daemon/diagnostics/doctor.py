@@ -189,6 +189,7 @@ class Doctor:
             recovery_key=tables.recovery_key,
             old_keys=tables.old_keys.removed,
             old_keys_wait=tables.old_keys.waits,
+            shared_risks=tables.shared_risks,
             late_policies=tables.late_policies,
             alert_channels=tables.alert_channels,
             tokens_without_expiry=tables.tokens_without_expiry,

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from typing import Final
-
-import msgspec
+from typing import Final, NamedTuple
 
 from girginosvm.features.dcim.layout import Layout
 from girginosvm.features.dcim.topology import Topology
@@ -17,7 +15,7 @@ FROM replica JOIN vm ON vm.id = replica.vm JOIN node own ON own.id = vm.node JOI
 WHERE replica.node <> vm.node AND NOT removing GROUP BY 1, 2 ORDER BY 1, 2"""
 
 
-class SharedRisk(msgspec.Struct, frozen=True):
+class SharedRisk(NamedTuple):
     """A rack or a device as ``site/name``, and the names of the VMs that would lose both of their nodes with it."""
 
     name: str
@@ -34,7 +32,7 @@ def find_shared_risks(reader: Reader) -> tuple[SharedRisk, ...] | None:
     servers = {places[row[end]] for row in pairs for end in ("node", "standby")}
     suspects = {device for server in servers for device in topology.dependencies(server)} - servers
     failures = [(layout.full_name(topology.devices[device]), [device]) for device in suspects]
-    for rack in {topology.devices[device].rack for device in servers | suspects}:
+    for rack in sorted({topology.devices[device].rack for device in servers | suspects}):
         failures.append((layout.full_name(layout.rack(rack)), [row.id for row in layout.devices.where("rack", rack)]))
     vms: defaultdict[str, set[str]] = defaultdict(set)
     for name, devices in failures:

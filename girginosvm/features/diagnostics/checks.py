@@ -14,6 +14,7 @@ from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.file_checks import check_files
 from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.diagnostics.probe_checks import check_probes
+from girginosvm.features.diagnostics.rack_checks import check_racks
 from girginosvm.features.diagnostics.recovery_key_checks import check_recovery_key
 from girginosvm.features.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.diagnostics.responses import Check, State
@@ -44,6 +45,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_replication,
     check_replication_network,
     cluster.check_failover,
+    check_racks,
     check_probes,
     node.check_networks,
     node.check_kernel_tables,

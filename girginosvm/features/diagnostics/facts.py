@@ -261,6 +261,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     replication_network: ReplicationNetwork | None = None  # None: this node has no address there
     failover: Failover | None = None  # None: the cluster has no replicated disks
     fast_failover: FastFailover | None = None  # None: failover is off
+    # A rack or device, and the VMs that lose both copies with it. None: no VM has both of its nodes in racks.
+    shared_risks: tuple[tuple[str, tuple[str, ...]], ...] | None = None
     vms_missing_since_restore: int | None = None  # None: no restore of the center waits for its confirmation
     vms_with_damaged_backups: tuple[str, ...] = ()
     vms_with_failed_backup_checks: tuple[str, ...] = ()

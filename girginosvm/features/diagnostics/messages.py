@@ -133,6 +133,8 @@ MESSAGES: Final = {
     "verification.failed": "the last check of the backups of these VMs could not be completed: {names}",
     "restore-test.failed": "the last restore test of these VMs has failed: {names}",
     "restore-test.waits": "the restore test of these VMs cannot begin: {names}",
+    "racks.shared": "VMs that would lose both of their copies with {name}: {count} ({names})",
+    "racks.ok": "no VM has both of its copies behind one rack, switch or power strip",
     "probes.off": "fast failover is off, so the VMs of a failed host start only after stale_after",
     "probes.silent": "these nodes answer no probes, which can delay a failover until stale_after: {names}",
     "probes.gap": "node {name} did not answer for {gap_ms} ms in the last 24 hours, so a host counts as failed only "
@@ -244,6 +246,7 @@ ADVICE: Final = {
     "verification.failed": "girginosvm event list has the cause; then: girginosvm vm backup verify BACKUP",
     "restore-test.failed": "girginosvm event list --filter kind=vm.restore-test-failed",
     "restore-test.waits": "girginosvm event list --filter kind=vm.restore-test-postponed",
+    "racks": "choose a standby node in another rack, or add a second cable; girginosvm dcim impact shows what fails",
     "probes.off": "if no host is ever cut off for a second: girginosvm ha arm --dead-after 800ms",
     "probes.silent": "open TCP port 49215 between all nodes, also on witnesses",
     "probes.gap": "repair the network, and then: girginosvm ha arm",

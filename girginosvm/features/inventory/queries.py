@@ -7,6 +7,7 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, StreamedQuery, action
 from girginosvm.features.customer.queries import ListCustomers, ListProjects
+from girginosvm.features.dcim.queries import ListCables, ListDevices, ListRacks, ListSites
 from girginosvm.features.inventory.responses import Inventory, InventoryAddress, InventoryDisk, InventoryMember
 from girginosvm.features.module.queries import ListModules
 from girginosvm.features.network.queries import ListNetworks
@@ -55,6 +56,10 @@ class ShowInventory(StreamedQuery, frozen=True, kw_only=True):
             "level": reader.level,
             "members": msgspec.convert(reader.all(_MEMBERS), list[InventoryMember], strict=False),
             "nodes": _pages(reader, ListNodes),
+            "sites": _pages(reader, ListSites),
+            "racks": _pages(reader, ListRacks),
+            "devices": _pages(reader, ListDevices),
+            "cables": _pages(reader, ListCables),
             "pools": _pages(reader, ListPools),
             "networks": _pages(reader, ListNetworks),
             "modules": ListModules().fetch(reader).items,

@@ -3,6 +3,7 @@
 import msgspec
 
 from girginosvm.features.customer.responses import CustomerInfo, ProjectInfo
+from girginosvm.features.dcim.responses import Cable, Device, Rack, Site
 from girginosvm.features.module.queries import Module
 from girginosvm.features.network.responses import Network
 from girginosvm.features.node.responses import Node
@@ -58,6 +59,10 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     level: int
     members: list[InventoryMember]
     nodes: list[Node]
+    sites: list[Site]
+    racks: list[Rack]
+    devices: list[Device]
+    cables: list[Cable]
     pools: list[Pool]
     networks: list[Network]
     modules: list[Module]

@@ -48,6 +48,7 @@ LEFT_OUT = {
     "no walk lasts the 15 minutes until a report of traffic; see test_traffic.py": {"usage"},
     "it only reports the health of disks": {"storage_health"},
     "they only allow or refuse commands that the walk sends as well": {"module", "offer"},
+    "the place of a node only sets its failure domain, as SetDomain does": {"dcim"},
     "it stores a name, and changes no VM": {"reverse_dns"},
     "they only change the rules of firewalls; see test_enforcement.py": {"EnforceGroup", "ReleaseGroup"},
     "it only sends alerts; tests/unit/features/alert_channel has it": {"alert_channel"},

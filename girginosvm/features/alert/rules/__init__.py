@@ -7,13 +7,24 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.alert.lifecycle import RuleSettings
-from girginosvm.features.alert.rules import backups, channels, findings, licences, nodes, quotas, storage, updates, vms
+from girginosvm.features.alert.rules import (
+    backups,
+    channels,
+    findings,
+    licences,
+    nodes,
+    quotas,
+    racks,
+    storage,
+    updates,
+    vms,
+)
 from girginosvm.features.alert.rules.rule import Rule
 from girginosvm.state.records import Database
 
 RULES: Final = {
     rule.name: rule
-    for module in (nodes, findings, storage, vms, updates, licences, backups, channels, quotas)
+    for module in (nodes, racks, findings, storage, vms, updates, licences, backups, channels, quotas)
     for rule in module.RULES
 }
 

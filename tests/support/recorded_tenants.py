@@ -38,4 +38,6 @@ def record_tenants(log: LogRecorder) -> None:
     log.run(sessions.RemoveTenantToken(**own, token=token["token"]))
     log.run(sessions.CloseTenantSession(**own, session=session))
     log.run(RecordTenantChange(**own, role="reader", invitation_hash=digest("again")))
+    log.run(RecordTenantChange(**own, locked=True))
+    log.expect_refusal("tenant-locked", sessions.OpenTenantSession(**proof))
     log.run(RemoveTenant(**own))

@@ -119,6 +119,7 @@ export default {
   "users.say": "Give each person their own sign-in, so that you see who did what.",
   "user.you": "You",
   "user.invited": "Invited",
+  "user.locked": "Locked by your provider",
   "user.signed-in": "Signed in {ago}",
   "user.invite": "Invite…",
   "user.invite.title": "Invite a user",

@@ -119,6 +119,7 @@ export default {
   "users.say": "Kimin ne yaptığını görebilmek için herkese ayrı kullanıcı açın.",
   "user.you": "Siz",
   "user.invited": "Davet edildi",
+  "user.locked": "Sağlayıcınız kilitledi",
   "user.signed-in": "Son oturum: {ago}",
   "user.invite": "Davet et…",
   "user.invite.title": "Kullanıcı davet et",

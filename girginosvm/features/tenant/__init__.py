@@ -58,6 +58,8 @@ MANIFEST: Final = Feature(
         "tenant.role-set": "user {email} of customer {customer} got the role {role}",
         "tenant.password-set": "the password of {email} of customer {customer} was changed",
         "tenant.invited": "user {email} of customer {customer} was invited to choose a password",
+        "tenant.locked": "user {email} of customer {customer} was locked",
+        "tenant.unlocked": "user {email} of customer {customer} was unlocked",
         "tenant.removed": "user {email} was removed from customer {customer}",
         "tenant.link-created": "a sign-in link was created for {email} of customer {customer}",
         "tenant.signed-in": "{email} of customer {customer} signed in from {address}",

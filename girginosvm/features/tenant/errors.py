@@ -39,6 +39,7 @@ SAFE_CODES: Final = frozenset(
         "sign-in-busy",
         "sign-in-failed",
         "sign-in-needed",
+        "tenant-locked",
         "tenant-role-low",
         "token-invalid",
         "too-many",

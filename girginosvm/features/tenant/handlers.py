@@ -100,6 +100,7 @@ async def _change(context: NodeContext, request: requests.ChangeTenant, _: Actor
         password_hash=await _hash(context, request.password, user.email),
         invitation_hash=link.secret_hash,
         reset_second_factor=request.reset_second_factor,
+        locked=request.locked,
     )
     await propose_as_user(command)
     return await _describe(context, user.customer, user.id, link)

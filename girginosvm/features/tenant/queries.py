@@ -17,7 +17,8 @@ from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 
 _USERS: Final = (
-    "SELECT *, CASE WHEN password_hash <> '' THEN 'active' WHEN EXISTS (SELECT 1 FROM tenant_link WHERE user = u.id "
+    "SELECT *, CASE WHEN is_locked THEN 'locked' WHEN password_hash <> '' THEN 'active' "
+    "WHEN EXISTS (SELECT 1 FROM tenant_link WHERE user = u.id "
     "AND kind = 'invitation' AND expires_at_ms > ?) THEN 'invited' ELSE 'no-password' END AS state, "
     "EXISTS (SELECT 1 FROM tenant_second_factor WHERE user = u.id AND is_confirmed) AS second_factor "
     "FROM tenant_user u WHERE customer = ?"

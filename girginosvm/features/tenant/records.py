@@ -23,6 +23,7 @@ class TenantUser(Record, frozen=True, kw_only=True):
     password_hash: str
     created_at_ms: int
     signed_in_at_ms: int | None
+    is_locked: bool
 
 
 class Link(Record, frozen=True, kw_only=True):

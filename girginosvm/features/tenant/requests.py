@@ -42,8 +42,8 @@ class AddTenant(AgentRequest, frozen=True, kw_only=True):
     examples=("girginosvm customer user set acme ada@acme.io --invite",),
 )
 class ChangeTenant(AgentRequest, frozen=True, kw_only=True):
-    """A new role or password, or the reset of the second factor, ends the user's sessions, API tokens and consoles.
-    With an invitation, the old password works until the link is used."""
+    """A new role or password, a lock, or the reset of the second factor ends the user's sessions, API tokens and
+    consoles. With an invitation, the old password works until the link is used."""
 
     idempotent: ClassVar[bool] = True
 
@@ -53,6 +53,7 @@ class ChangeTenant(AgentRequest, frozen=True, kw_only=True):
     password: NewPassword = ""
     invite: Annotated[bool, field("Create a link with which the user chooses a new password.")] = False
     reset_second_factor: Annotated[bool, field("Delete the second factor, for a user who has lost it.")] = False
+    locked: Annotated[bool | None, field("Refuse every sign-in of the user, also with a link.")] = None
 
 
 @action(

@@ -6,7 +6,8 @@ import msgspec
 
 
 class TenantInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """A user of a customer. ``state`` is ``active``, ``invited``, or ``no-password`` if only links sign the user in."""
+    """A user of a customer. ``state`` is ``active``, ``invited``, ``locked``, or ``no-password`` if only links sign the
+    user in."""
 
     id: str
     email: str

@@ -16,7 +16,8 @@ CHANGES: Final = (
 CREATE TABLE tenant_user (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, customer TEXT NOT NULL, email TEXT NOT NULL,
   role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), password_hash TEXT NOT NULL,
-  created_at_ms INTEGER NOT NULL, signed_in_at_ms INTEGER, UNIQUE (customer, email)
+  created_at_ms INTEGER NOT NULL, signed_in_at_ms INTEGER, is_locked INTEGER NOT NULL DEFAULT 0,
+  UNIQUE (customer, email)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX tenant_user_email ON tenant_user (email);
 CREATE TABLE tenant_session (

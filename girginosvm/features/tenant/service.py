@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.errors import Conflict, NotFound, ResourceExhausted
+from girginosvm.core.errors import Conflict, Forbidden, NotFound, ResourceExhausted
 from girginosvm.core.parsing.text import lowercase_email
 from girginosvm.core.tenants import customer_of
 from girginosvm.core.texts.messages import event_text
@@ -25,6 +25,12 @@ def check_sender(tx: Tx, customer: str, *, is_about_sign_in: bool = False) -> No
         raise NotFound("customer-missing", phrase("there is no customer {name}", name=customer))
     if get_customer(tx, customer).is_suspended and own and not is_about_sign_in:
         raise read_only_error()
+
+
+def check_unlocked(user: TenantUser) -> None:
+    """Raise Forbidden ``tenant-locked`` if an operator has locked the user."""
+    if user.is_locked:
+        raise Forbidden("tenant-locked", phrase("the provider has locked the user {email}", email=user.email))
 
 
 def log_event(tx: Tx, kind: str, user: TenantUser, **values: str | int) -> None:
@@ -58,6 +64,7 @@ def add_user(tx: Tx, customer: str, email: str, role: str, password_hash: str = 
 
 def add_link(tx: Tx, user: TenantUser, kind: LinkKind, secret_hash: str, opens_vm: str = "") -> None:
     """Record a link, and delete the expired ones. An invitation replaces the user's earlier one."""
+    check_unlocked(user)
     tx.execute("DELETE FROM tenant_link WHERE expires_at_ms <= ?", (tx.log_time_ms,))
     if kind == "invitation":
         tx.execute("DELETE FROM tenant_link WHERE user = ? AND kind = ?", (user.id, kind))

@@ -88,6 +88,7 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
             tx.execute("DELETE FROM tenant_link WHERE secret_hash = ?", (self.link_hash,))
         elif user is None or not user.password_hash or self.checked != digest(user.password_hash):
             raise sign_in_failed()
+        service.check_unlocked(user)
         use_code(tx, user.id, self.code)
         if self.password_hash:
             service.set_password(tx, user, self.password_hash)

@@ -29,7 +29,7 @@ def _check_owner_stays(tx: Tx, user: TenantUser) -> None:
     if user.role is not TenantRole.OWNER or not customer_of(tx.actor):
         return
     other_owner = tx.one(
-        "SELECT 1 FROM tenant_user WHERE customer = ? AND role = 'owner' AND id <> ? "
+        "SELECT 1 FROM tenant_user WHERE customer = ? AND role = 'owner' AND id <> ? AND NOT is_locked "
         "AND (password_hash <> '' OR signed_in_at_ms IS NOT NULL)",
         (user.customer, user.id),
     )
@@ -80,6 +80,7 @@ class RecordTenantChange(Command, frozen=True, kw_only=True):
     password_hash: PasswordHash = ""
     invitation_hash: OptionalHash = ""
     reset_second_factor: Annotated[bool, field("Delete the second factor.")] = False
+    locked: Annotated[bool | None, field("Lock or unlock the user.")] = None
 
     def apply(self, tx: Tx) -> _Answer:
         service.check_sender(tx, self.customer)
@@ -89,6 +90,11 @@ class RecordTenantChange(Command, frozen=True, kw_only=True):
             tx.execute("UPDATE tenant_user SET role = ? WHERE id = ?", (self.role, user.id))
             service.end_access(tx, user.id, keeps_invitation=True)
             service.log_event(tx, "tenant.role-set", user, role=str(self.role))
+        if self.locked not in (None, user.is_locked):
+            tx.execute("UPDATE tenant_user SET is_locked = ? WHERE id = ?", (self.locked, user.id))
+            service.end_access(tx, user.id)
+            service.log_event(tx, "tenant.locked" if self.locked else "tenant.unlocked", user)
+            user = get_user(tx, self.customer, user.id)
         if self.password_hash:
             service.set_password(tx, user, self.password_hash)
         if self.reset_second_factor and find_second_factor(tx, user.id):

@@ -67,7 +67,8 @@ function userMenu(user) {
 function userRow(user) {
   const isSelf = user.id === currentUser().id;
   const lastSignIn = user.last_sign_in_at && t("user.signed-in", { ago: ago(user.last_sign_in_at) });
-  const details = [t(`role.${user.role}`), user.second_factor && t("factor"), isSelf ? t("user.you") : user.state === "invited" ? t("user.invited") : lastSignIn];
+  const state = { invited: t("user.invited"), locked: t("user.locked") }[user.state] ?? lastSignIn;
+  const details = [t(`role.${user.role}`), user.second_factor && t("factor"), isSelf ? t("user.you") : state];
   return row(user.id, user.email, details, mayChange() && !isSelf && userMenu(user));
 }
 

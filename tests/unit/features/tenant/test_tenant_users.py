@@ -95,6 +95,7 @@ async def test_repeated_request_shows_no_secret_that_does_not_work(portal):
 ENDINGS = {
     "role": ChangeTenant(customer="acme", user=EMAIL, role="member"),
     "password": ChangeTenant(customer="acme", user=EMAIL, password=NEW_PASSWORD),
+    "lock": ChangeTenant(customer="acme", user=EMAIL, locked=True),
     "user": lambda customer: RemoveTenant(customer=customer, user=EMAIL),
     "customer": lambda customer: RemoveCustomer(customer=customer),
 }
@@ -113,6 +114,22 @@ async def test_change_ends_sessions_tokens_and_the_links_that_the_user_has_seen(
     assert [await is_signed_in(client) for client in (browser, script, bystander)] == [False, False, True]
     for url in (link.url, invitation["invitation_url"]):
         assert (await use_link(portal.visitor(), url, password=NEW_PASSWORD)).code == "link-invalid"
+
+
+async def test_locked_user_gets_in_by_no_way_until_an_operator_unlocks(portal):
+    await signed_in(portal)
+    owner, path = portal.tenant(portal.acme), f"/v1/users/{EMAIL}"
+    assert (await portal.as_operator(ChangeTenant(customer="acme", user=EMAIL, locked=True))).state == "locked"
+    assert (await sign_in(portal.visitor())).code == "tenant-locked"
+    assert (await sign_in(portal.visitor(), NEW_PASSWORD)).code == "sign-in-failed"
+    with pytest.raises(Problem, match="has locked"):
+        await portal.as_operator(CreateSignInLink(customer="acme"))
+    assert (await owner.send("POST", f"{path}/invitation")).code == "tenant-locked"
+    assert (await owner.send("PATCH", path, {"role": "owner", "locked": False})).code == "body-invalid"
+    assert (await owner.send("DELETE", f"/v1/users/{owner.user}")).code == "last-owner"
+    unlocked = await portal.as_operator(ChangeTenant(customer="acme", user=EMAIL, locked=False, invite=True))
+    assert (unlocked.state, bool(unlocked.invitation_url)) == ("active", True)
+    assert (await sign_in(portal.visitor())).status == 200
 
 
 async def test_restore_of_the_center_ends_sessions_and_links(portal, monkeypatch):

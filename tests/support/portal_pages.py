@@ -31,7 +31,7 @@ _RECORD_NOTES = """new MutationObserver((changes) => {
 _numbers = itertools.count(1)
 
 
-def call(node: PortalNode, method: str, path: str, **body: Any) -> Any:
+def call(node: PortalNode, method: str, path: str, /, **body: Any) -> Any:
     """Send a request as an operator, and return the answer when its operation is done."""
     answer = node.call(method, path, body or None)
     assert "code" not in (answer or {}), answer

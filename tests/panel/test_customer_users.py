@@ -63,7 +63,8 @@ def test_operator_adds_changes_locks_and_removes_a_user(chromium, node):
         submit(page)
         choose(user, "Create sign-in link")
         send_dialog(page)
-        assert (session := use_shown_link(page, node)).json["role"] == "owner"
+        session = use_shown_link(page, node)
+        assert session.json["role"] == "owner"
         add_second_factor(node, session)
         expect(user).to_contain_text("Owner · Second factor · Last sign-in")
         choose(user, "Reset second factor")

@@ -8,7 +8,6 @@ import zlib
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
-from urllib.parse import quote
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -102,13 +101,13 @@ def read_disk(node: PortalNode, vm: str) -> str:
 
 def suspend(node: PortalNode, path: str, why: str) -> None:
     with closing(UnixConnection(node.root / "run/girginosvm/agent.sock")) as connection:
-        connection.request("POST", f"{path}/suspend", "{}", {"Content-Type": "application/json", "X-Why": quote(why)})
+        connection.request("POST", f"{path}/suspend", "{}", {"Content-Type": "application/json", "X-Why": why})
         assert connection.getresponse().status < 300
 
 
 def test_vm_is_created_resized_and_deleted_within_the_quota(visits: Visits, node: PortalNode) -> None:
     customer = add_customer(node, self_service=True)
-    call(node, "PATCH", "/v1/quota", customer=customer, vcpu=2)
+    call(node, "PATCH", "/v1/quotas", customer=customer, vcpu=2)
     page = visits.enter(customer)
     page.get_by_role("link", name="Create VM").click()
     expect(page.locator(".choice:has(:disabled)")).to_have_text(re.compile("^large.*Exceeds your quota: vCPUs$"))
@@ -222,7 +221,7 @@ def test_firewall_keeps_the_order_of_rules_and_the_change_of_another_user(visits
     page, vm = open_vm(visits, node, "wall", "firewall")
     incoming, path = page.locator(".card", has_text="Incoming connections"), f"/v1/vms/{vm}/firewall"
     choose(incoming, "Change…")
-    page.get_by_role("radio", name="Block").check()
+    page.get_by_role("radio", name="Block Safer").check()
     confirm(page, "The firewall was changed.")
     expect(incoming.locator(".tag")).to_have_text("Block")
     press(incoming, "Add rule…")
@@ -291,7 +290,7 @@ def test_suspension_is_shown_with_its_reason(visits: Visits, node: PortalNode) -
 
 
 def test_request_whose_answer_was_lost_runs_once(visits: Visits, node: PortalNode) -> None:
-    page, vm = open_vm(visits, node, "tunnel", "snapshots")
+    page, _ = open_vm(visits, node, "tunnel", "snapshots")
     press(page, "Take snapshot…")
 
     def lose_answer(route: Any) -> None:
@@ -312,7 +311,7 @@ def test_request_whose_answer_was_lost_runs_once(visits: Visits, node: PortalNod
 def busy_customer(node: PortalNode) -> tuple[str, str]:
     """A customer with one object of each kind, and markup in their notes. Returns its name and the ID of its VM."""
     customer = add_customer(node, self_service=True)
-    call(node, "PATCH", "/v1/quota", customer=customer, vms=5, vcpu=4, memory_mb=4096, disk_gb=40)
+    call(node, "PATCH", "/v1/quotas", customer=customer, vms=5, vcpu=4, memory_mb=4096, disk_gb=40)
     vm = create_vm(node, customer, "web01")
     create_vm(node, customer, "x".join(["a-long-name"] * 5))
     call(node, "POST", f"/v1/vms/{vm}/snapshots", name="before-update", note=MARKUP)
@@ -320,7 +319,7 @@ def busy_customer(node: PortalNode) -> tuple[str, str]:
     rules = [{"direction": "in", "action": "accept", "protocol": "tcp", "ports": "22", "comment": MARKUP}]
     call(node, "POST", f"/v1/vms/{vm}/firewall", rules=rules, default_in="drop")
     (history := node.root / "var/lib/girginosvm/metrics" / vm).parent.mkdir(exist_ok=True)
-    for age in range(1, 50):
+    for age in range(50):  # the portal shows none from before the VM's creation
         load = Load(age % 7 * 10, 2**27, age * 2**12, 2**14, age % 5 * 2**16, 2**15)
         history_files.append(history, int(time.time()) - age * 60, load)
     return customer, vm

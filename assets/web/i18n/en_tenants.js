@@ -2,9 +2,6 @@
 export default {
   "tenant.users": "Users",
   "tenant.none": "This customer has no user yet. Its users sign in to the tenant portal.",
-  "tenant.role.reader": "Reader",
-  "tenant.role.member": "Member",
-  "tenant.role.owner": "Owner",
   "tenant.state.invited": "Invited",
   "tenant.state.no-password": "No password",
   "tenant.state.locked": "Locked",
@@ -14,7 +11,7 @@ export default {
   "tenant.invitation.title": "Invitation link",
   "tenant.invitation.say": "Send this link to {email} yourself: no e-mail is sent. It works once, for 7 days, and is shown only now.",
   "tenant.link.title": "Sign-in link",
-  "tenant.link.say": "Whoever opens this link within {valid_s} seconds is signed in as {email}. It works once.",
+  "tenant.link.say": "This link signs its user in as {email}. It works once, within {valid_s} seconds.",
   "tenant-add": "Add user…",
   "tenant-add.title": "Add a user to {name}",
   "tenant-add.say": "The user signs in to the tenant portal, and sees only what belongs to {name}.",

@@ -504,6 +504,8 @@ export default {
   "says.event.customer.removed": "{name} müşterisi silindi",
   "says.event.customer.suspended": "{name} müşterisi askıya alındı",
   "says.event.customer.unsuspended": "{name} müşterisi askıdan çıkarıldı",
+  "says.event.tenant.locked": "{customer} müşterisinin {email} kullanıcısı kilitlendi",
+  "says.event.tenant.unlocked": "{customer} müşterisinin {email} kullanıcısının kilidi açıldı",
   "says.event.tenant.added": "{email} kullanıcısı {customer} müşterisine {role} rolüyle eklendi",
   "says.event.tenant.role-set": "{customer} müşterisinin {email} kullanıcısına {role} rolü verildi",
   "says.event.tenant.password-set": "{customer} müşterisinin {email} kullanıcısının parolası değiştirildi",

@@ -2,9 +2,6 @@
 export default {
   "tenant.users": "Kullanıcılar",
   "tenant.none": "Bu müşterinin henüz kullanıcısı yok. Kullanıcıları müşteri portalında oturum açar.",
-  "tenant.role.reader": "Okuyucu",
-  "tenant.role.member": "Üye",
-  "tenant.role.owner": "Hesap sahibi",
   "tenant.state.invited": "Davet edildi",
   "tenant.state.no-password": "Parolası yok",
   "tenant.state.locked": "Kilitli",

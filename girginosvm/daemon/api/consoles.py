@@ -49,7 +49,7 @@ class Consoles:
 
     async def create_ticket(self, request: CreateConsoleTicket, caller: Caller) -> ConsoleTicket:
         """``request`` is authorized, and has the id of the VM."""
-        await self._context.read(lambda reader: _require_guest(reader, request.vm))
+        await self._context.read(lambda reader: require_guest(reader, request.vm))
         now_ms = self._context.clock.monotonic_ms()
         self._tickets = {text: ticket for text, ticket in self._tickets.items() if ticket.expires_at_ms > now_ms}
         own_count = sum(_user_of(ticket.grant.caller) == _user_of(caller) for ticket in self._tickets.values())
@@ -121,8 +121,11 @@ def without_terminal_queries(output: bytes) -> bytes:
     return _TERMINAL_QUERY.sub(b"", output)
 
 
-def _require_guest(reader: Reader, vm: str) -> None:
-    """While a VM is to start, its state in the database may be old: without a quorum its node cannot report."""
+def require_guest(reader: Reader, vm: str) -> None:
+    """Raise Conflict ``vm-off`` if a VM has no console.
+
+    While a VM is to start, its state in the database may be old: without a quorum its node cannot report.
+    """
     row = reader.one("SELECT name, power, state FROM vm LEFT JOIN vm_found ON vm = id WHERE id = ?", (vm,))
     if row and row["power"] == "off" and row["state"] not in ("running", "paused"):
         detail = phrase("VM {name} has no console: it is off", name=row["name"])

@@ -12,6 +12,7 @@ from girginosvm.core.action import AgentRequest, Command, Query
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.tenant_actions import TenantRequest
 from girginosvm.core.tenants import Tenant
+from girginosvm.daemon.api.consoles import require_guest
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.context import NodeContext, ReadFn
@@ -81,6 +82,7 @@ class Call:
 
     async def open_console(self, vm: str, kind: ConsoleKind) -> Channel:
         """See ``TenantCall.open_console``."""
+        await self.read(lambda reader: require_guest(reader, vm))
         channel = await self._agent.api.open_console(vm, kind, forwarded=False)
         try:
             record = RecordConsole(vm=vm, node=self.context.node, user=self.tenant.name[:300], kind=kind)

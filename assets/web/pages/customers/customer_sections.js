@@ -3,7 +3,8 @@ import { quotaSection } from "../usage/quota.js";
 import { usageSection } from "../usage/usage.js";
 import { projectList } from "./projects.js";
 import { vmList } from "./customer_vms.js";
+import { tenantList } from "./tenants.js";
 
 const ofCustomer = (section) => (customer) => section({ customer: customer.id }, customer.name);
 
-export const SECTIONS = [ofCustomer(quotaSection), vmList, projectList, ofCustomer(usageSection)];
+export const SECTIONS = [ofCustomer(quotaSection), vmList, tenantList, projectList, ofCustomer(usageSection)];

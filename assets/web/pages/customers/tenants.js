@@ -11,7 +11,7 @@ import { changeButton } from "../vm/vm_dialog.js";
 await loadTexts("tenants");
 
 const ROLES = ["reader", "member", "owner"];
-const roleField = () => named("tenant-role", { choices: ROLES.map((role) => [role, t(`tenant.role.${role}`)]) });
+const roleField = () => named("tenant-role", { choices: ROLES.map((role) => [role, t(`role.${role}`)]) });
 const passwordField = (key) => named(key, { isSecret: true });
 const showInvitation = (user) =>
   secretDialog(t("tenant.invitation.title"), t("tenant.invitation.say", user), user.invitation_url);
@@ -62,7 +62,7 @@ function marksOf({ state }) {
 function userLine(customer, user) {
   const time = user.last_sign_in_at && dateTime(user.last_sign_in_at);
   const facts = detail(
-    t(`tenant.role.${user.role}`),
+    t(`role.${user.role}`),
     user.second_factor && t("tenant.second-factor"),
     time ? t("tenant.signed-in", { time }) : t("tenant.never-signed-in"),
   );

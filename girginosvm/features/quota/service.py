@@ -65,7 +65,7 @@ def change_use(tx: Tx, command: Command, changes: Mapping[tuple[Owner, Resource]
     for (owner, resource), added in sorted(changes.items(), key=_in_order_of_checks):
         if added:
             used, limit = tx.all(_ADD_USE, (*owner, resource, added))[0].values()
-            if added > 0 and limit is not None and used > limit and _may_be_refused(command):
+            if added > 0 and limit is not None and used > limit and is_held_by_quotas(type(command)):
                 raise _exceeded(tx, owner, to_line(resource, used - added, limit), added)
 
 
@@ -74,9 +74,9 @@ def _in_order_of_checks(change: tuple[tuple[Owner, Resource], int]) -> tuple[Own
     return owner, RESOURCES.index(resource)
 
 
-def _may_be_refused(command: Command) -> bool:
+def is_held_by_quotas(kind: type[Command]) -> bool:
     """Return whether quotas apply to a command. The report of a node only records what has happened already."""
-    action = type(command).action
+    action = kind.action
     is_report = action.permission.endswith(".report")
     return not is_report and _NEVER_REFUSED.isdisjoint((action.permission, action.resource))
 

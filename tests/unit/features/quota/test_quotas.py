@@ -10,10 +10,12 @@ import pytest
 from girginosvm.core.action import Command
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Invalid, ResourceExhausted
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.backup_destination.commands import StoreDestination
 from girginosvm.features.batch.commands import SnapshotVms
 from girginosvm.features.customer.commands import RemoveCustomer
+from girginosvm.features.customer.project_commands import ChangeProject
 from girginosvm.features.disk_change.tasks import AddReplicatedDisk
 from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
@@ -25,12 +27,16 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.vpc import CreateVpc
 from girginosvm.features.quota.commands import SetCustomerQuota, SetQuota
 from girginosvm.features.quota.queries import ListQuotas, ShowQuota
+from girginosvm.features.quota.service import is_held_by_quotas
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.schedule.commands import AddSchedule, RunSchedule
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.vm.adoption import AdoptVm
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.desired_state import VmSize
 from girginosvm.features.vm.power import StopVm
+from girginosvm.features.vm.reports import ReportUnmanagedVms
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.tasks import ReportTask
 from girginosvm.features.vm_backup.commands import RunVmBackup
@@ -86,6 +92,24 @@ class Shop:
         self.engine.run(ReportVmBackup(**run, result=result), node=FIRST)
         return backup
 
+    def id(self, table: str, name: str) -> str:
+        return str(self.engine.reader.value(f"SELECT id FROM {table} WHERE name = ?", (name,)))
+
+    def creation(self, **fields: Any) -> CreateVm:
+        vm = get_vm(self.engine.reader, self.vm)
+        parts = {"image": vm.image, "pool": self.id("pool", "default"), "network": self.id("network", "default")}
+        return CreateVm(name="new", project="acme", node=FIRST, **parts | fields)
+
+    def project_with_vm(self) -> str:
+        self.add_vm("theirs", "lab")
+        return self.id("project", "lab")
+
+    def unmanaged_vm(self) -> str:
+        uuid = "11111111-2222-4333-8444-555555555555"
+        domain = ObservedDomain(id=uuid, name="old", managed=False, power=PowerState.RUNNING, vcpu=2, memory_bytes=GIB)
+        self.engine.run(ReportUnmanagedVms(node=FIRST, domains=(domain,)), node=FIRST)
+        return uuid
+
     def replicated(self) -> str:
         replicate(self.engine, self.vm)
         return self.vm
@@ -102,6 +126,14 @@ def shop(engine: Engine) -> Iterator[Shop]:
 
 # For each request: the limit that it needs, the smallest value that allows it, and the request.
 GROWTH: dict[str, tuple[str, int, Callable[[Shop], Command]]] = {
+    "new VM": ("vms", 2, lambda shop: shop.creation()),
+    "vCPUs of a new VM": ("vcpu", 5, lambda shop: shop.creation(vcpu=3)),
+    "memory of a new VM": ("memory_mb", 1536, lambda shop: shop.creation(memory_mb=512)),
+    "disk of a new VM": ("disk_gb", 17, lambda shop: shop.creation(disk_gb=7)),
+    "address of a new VM": ("addresses", 1, lambda shop: shop.creation(network=shop.network())),
+    "adopted VM": ("vcpu", 4, lambda shop: AdoptVm(vm=shop.unmanaged_vm(), project="acme")),
+    "VM of another project": ("vms", 2, lambda shop: ChangeVm(vm=shop.add_vm("theirs", "lab"), project="acme")),
+    "project": ("disk_gb", 20, lambda shop: ChangeProject(project=shop.project_with_vm(), customer=shop.customer)),
     "clone": ("vms", 2, lambda shop: CloneVm(vm=shop.vm, name="copy")),
     "more vCPUs": ("vcpu", 4, lambda shop: ChangeVm(vm=shop.vm, vcpu=4)),
     "more memory": ("memory_mb", 2048, lambda shop: ChangeVm(vm=shop.vm, memory_mb=2048)),
@@ -127,6 +159,14 @@ NO_GROWTH: dict[str, Callable[[Shop], Command]] = {
     "private address": lambda shop: AddInterface(vm=shop.vm, network=shop.network("172.31.0.0/24")),
     "deletion": lambda shop: DestroyVm(vm=shop.vm, force=True),
 }
+# They move, protect or repair what exists. Quotas hold for every other command that a user can send.
+NOT_HELD = {
+    *("DrainMember", "UndrainMember", "SetLeaderPreference", "RemoveMember", "RevokeJoinToken", "ConfirmRestore"),
+    *("CordonNode", "UncordonNode", "BeginMaintenance", "EndMaintenance", "SetFailureDomain", "SetReserve"),
+    *("MigrateVm", "MigrateVms", "CancelMigration", "FailOperation", "CancelOperation"),
+    *("PrepareVm", "UnprepareVm", "PromoteReplica", "RecoverReplicas", "FailBack"),
+    *("ArmHa", "DisarmHa", "PauseFailover", "ResumeFailover", "EndHold", "ChangeHaSettings"),
+}
 NOTHING: dict[str, Any] = dict.fromkeys(("vms", "vcpu", "memory_mb", "disk_gb", "addresses", "snapshots"), 0)
 
 
@@ -142,6 +182,11 @@ def test_growth_is_refused_below_what_it_needs_and_accepted_at_that(shop: Shop, 
     shop.limit(**{name: needed})
     shop.engine.run(command)
     assert shop.used() != before
+
+
+def test_every_command_of_users_is_held_unless_it_is_listed() -> None:
+    of_users = [kind for kind in REGISTRY.commands.values() if not kind.action.permission.endswith(".report")]
+    assert {kind.__name__ for kind in of_users if not is_held_by_quotas(kind)} == NOT_HELD
 
 
 @pytest.mark.parametrize("case", NO_GROWTH)

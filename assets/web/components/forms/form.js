@@ -93,7 +93,7 @@ export function form(
       if (detail) showError(name, detail);
     });
     if (name in preset) {
-      control.input.value = preset[name];
+      control.input[typeof preset[name] === "boolean" ? "checked" : "value"] = preset[name];
       control.preferred = preset[name];
     }
     const error = h("p", { class: "err", id: `e-${name}`, hidden: true }, shape("fault"), h("span"));

@@ -86,14 +86,15 @@ function summaryOf(customer) {
   return [
     factsOf(customer),
     customer.notes ? detail(customer.notes) : [],
-    since ? statusNote("attention", since, customer.suspension_reason) : [],
+    since ? statusNote("attn", since, customer.suspension_reason) : [],
   ].flat();
 }
 
 /** The page of the customer with this ID or name. */
 export function customerPage(reference) {
   const [error, head, summary] = [errorBox(), h("div", { class: "head" }), h("div", {})];
-  const body = h("div", { class: "tabbed-body" }, error.box, summary);
+  const title = h("h2", { class: "screen-reader-only" }, t("customer.one"));
+  const body = h("div", { class: "customer-sections" }, title, error.box, summary);
   let sections = null;
   function show(customer) {
     error.clear();
@@ -106,7 +107,7 @@ export function customerPage(reference) {
   const path = `/v1/customers/${encodeURIComponent(reference)}`;
   const answer = liveAnswer(path, ["customer", "project", "vm"], show, (problem) => error.show(problem));
   return {
-    element: h("div", {}, head, body),
+    element: h("div", { class: "page customer" }, head, body),
     crumbs: () => [
       [t("place.customers"), to("customers")],
       [t("customer.one"), ""],

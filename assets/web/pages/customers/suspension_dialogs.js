@@ -4,10 +4,11 @@ import { loadTexts } from "../../i18n.js";
 
 await loadTexts("customers");
 
+const KEYS = { vm: ["vm-suspend", "vm-unsuspend"], customer: ["customer-suspend", "customer-unsuspend"] };
 const whyField = () => ({ why: { type: "string", maxLength: 200, ...named("suspend-why") } });
 
 function menuItem(noun, { id, name }, isSuspended) {
-  const key = isSuspended ? `${noun}-unsuspend` : `${noun}-suspend`;
+  const key = KEYS[noun][isSuspended ? 1 : 0];
   const action = `${isSuspended ? "Unsuspend" : "Suspend"}${noun === "vm" ? "Vm" : "Customer"}`;
   const extraFields = isSuspended ? {} : whyField();
   const options = { fixed: { [noun]: id }, extraFields, danger: !isSuspended };

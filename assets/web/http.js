@@ -62,7 +62,8 @@ async function readProblem(answer) {
   } catch {
     /* no JSON: the status is all there is */
   }
-  if (answer.status === 401 && session) signOut();
+  // The next sign-in leads through the set-up of a second factor that has become required.
+  if (session && (answer.status === 401 || body.code === "second-factor-required")) signOut();
   return translatedProblem(answer.status, body);
 }
 
@@ -114,9 +115,9 @@ const encodeHeader = (text) => (/^[\x20-\x7e]*$/.test(text) ? text : encodeURICo
  * key that it cannot store.
  */
 export const hasNoIdempotencyKey = (path) =>
-  /^\/v1\/(auth\/|admin\/|witness$|selftest$|cluster\/recover$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
+  /^\/v1\/(auth\/(?!settings)|admin\/|witness$|selftest$|cluster\/recover$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
   /^\/v1\/(backup-keys\/show|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
-  /^\/v1\/(vms\/[^/]+\/console|alert-channels\/[^/]+\/test|update\/bundles)$/.test(path);
+  /^\/v1\/(vms\/[^/]+\/console|(alert-channels|identity-providers)\/[^/]+\/test|update\/bundles)$/.test(path);
 
 /** Send a command. Sent twice with the same `key`, it runs once. `why` is stored in the event log. */
 export async function send(method, path, body = {}, key = newKey(), why = "") {
@@ -168,26 +169,14 @@ export function uploadFile(path, file, progress, key = newKey()) {
   });
 }
 
-/**
- * Sign in. `newPassword` replaces one that an administrator has set. Returns whether such a new password is needed
- * first. Throws Problem if name or password is wrong.
- */
-export async function signIn(name, password, newPassword = "") {
-  const answer = await send("POST", "/v1/auth/login", { email: name, password });
-  if (!answer.must_change_password) {
-    saveSession({ name, token: answer.token, role: answer.role });
-    return false;
-  }
-  if (!newPassword) return true;
-  const extraHeaders = { Authorization: `Bearer ${answer.token}`, "Content-Type": "application/json" };
-  const changed = await request("/v1/auth/password", {
-    method: "POST",
-    extraHeaders,
-    body: JSON.stringify({ current: password, new: newPassword }),
-  });
-  saveSession({ name, token: (await changed.json()).token, role: answer.role });
-  return false;
+/** Send a request with the token of a session that has not begun in this tab. */
+export async function sendAs(token, path, body) {
+  const extraHeaders = { Authorization: `Bearer ${token}`, "Content-Type": "application/json" };
+  return (await request(path, { method: "POST", extraHeaders, body: JSON.stringify(body) })).json();
 }
+
+/** Begin the session with which the daemon has answered a sign-in. */
+export const beginSession = ({ email, token, role }) => saveSession({ name: email, token, role });
 
 /** Request the current role of this session; returns whether it has changed. */
 export async function refreshRole() {

@@ -119,6 +119,9 @@ const LISTS_BY_TABLE = {
   event: ["events"],
   user: ["users", "restored"],
   session: ["users"],
+  second_factor: ["users"],
+  second_factor_role: [],
+  identity_provider: [],
   token: ["tokens", "restored"],
 };
 const LARGE_LIST = 1000;

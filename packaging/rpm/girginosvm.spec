@@ -61,6 +61,8 @@ Recommends:     fuse3
 Recommends:     libguestfs
 # For SMART in `storage health`.
 Recommends:     smartmontools
+# For sign-ins through LDAP, which run ldapsearch.
+Recommends:     openldap-clients
 Suggests:       firewalld
 
 %description

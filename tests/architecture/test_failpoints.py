@@ -35,6 +35,8 @@ IN_PROCESS = "waits for something in this process"
 READS_DATABASE = "reads the database, and changes nothing"
 PROPOSES = "ends in Client.propose, which has failpoints"
 INSTALLS = "daemon/installation: changes only a new host, where the next installation continues"
+SIGNS_IN = "daemon/api/sign_in: its steps are listed here themselves"
+ASKS_PROVIDER = "asks an identity provider, and changes nothing"
 ASKS_SYSTEMD = "asks systemd, and changes nothing"
 ENDS_GUESTS = "daemon/guest_shutdown.py: nothing continues it; the host goes off, or the agent starts the guests again"
 REASONS = {
@@ -96,6 +98,26 @@ REASONS = {
     "asyncio.to_thread": "argon2, a read of a serial log, a certificate (repeated in the next round): in this process",
     "self._hashing_limiter.run": "argon2, in this process",
     "self._password_verifier.verify": "argon2, in this process",
+    "self._passwords.log_in": SIGNS_IN,
+    "self._passwords.open_session": SIGNS_IN,
+    "self._passwords.confirm_password": SIGNS_IN,
+    "self._providers.list_options": SIGNS_IN,
+    "self._providers.start": SIGNS_IN,
+    "self._providers.finish": SIGNS_IN,
+    "self._providers.check_password": SIGNS_IN,
+    "self._providers.require_role": SIGNS_IN,
+    "self._second_factors.enable": SIGNS_IN,
+    "self._second_factors.store_recovery_codes": SIGNS_IN,
+    "self._second_factors.disable": SIGNS_IN,
+    "self._codes.use": SIGNS_IN,
+    "self._codes.use_without_leader": SIGNS_IN,
+    "self._context.session_result": READS_DATABASE,
+    "self.read": READS_DATABASE,
+    "self._context.propose": PROPOSES,
+    "self._verifier.verify": "argon2, in this process",
+    "ldap.authenticate": ASKS_PROVIDER,
+    "oidc.authorization_url": ASKS_PROVIDER,
+    "oidc.identify": "redeems a code at an identity provider; after a crash the user signs in again",
     "self._first_password_path.unlink": "deletes an invalid password; the next start tries again",
     "ImageReconciler(context).remove_leftovers": "a driver method, which has failpoints",
     "identify_pools": "a driver method, which has failpoints",

@@ -199,11 +199,17 @@ async def sign_in(request: web.Request) -> web.Response:
     """Accept the password ``right``, and ``given``, which has to be changed. The user ``viewer`` has that role."""
     body = await request.json()
     password, is_viewer = body.get("password"), body.get("email") == "viewer"
+    token, role = ("looks", "viewer") if is_viewer else ("good", "admin")
+    session = {"email": body.get("email"), "token": token, "role": role}
     if password == "given":
-        return web.json_response({"token": "good", "role": "admin", "must_change_password": True})
+        return web.json_response(session | {"must_change_password": True})
     if password != "right":
         return problem(401, "credentials-wrong", "the name or the password is wrong")
-    return web.json_response({"token": "looks" if is_viewer else "good", "role": "viewer" if is_viewer else "admin"})
+    return web.json_response(session)
+
+
+async def _no_providers(_: web.Request) -> web.Response:
+    return web.json_response({"items": []})
 
 
 async def show_schema(_: web.Request) -> web.Response:
@@ -217,6 +223,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.on_response_prepare.append(add_headers)
     application.router.add_post("/v1/auth/login", sign_in)
     application.router.add_post("/v1/auth/logout", _empty)
+    application.router.add_get("/v1/auth/providers", _no_providers)
     application.router.add_get("/v1/health", _health)
     application.router.add_get("/v1/mirror", _mirror)
     application.router.add_get("/v1/load/nodes", _no_host_load)

@@ -4,7 +4,8 @@ import { h, icon } from "./dom.js";
 import { dialog } from "./forms/modal.js";
 import { toast } from "./toast.js";
 
-const copy = (text) =>
+/** Put a text into the clipboard, and say whether that has worked. */
+export const copy = (text) =>
   navigator.clipboard.writeText(text).then(
     () => toast(t("copied")),
     () => toast(t("key-show.not-copied"), "fault"),

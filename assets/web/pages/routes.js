@@ -46,6 +46,7 @@ const rules = lazyPage("alert/rules.js", "rulesPage");
 const channels = lazyPage("alert/channels.js", "channelsPage");
 const updates = lazyPage("update/updates.js", "updatesPage");
 const settings = lazyPage("settings.js", "settingsPage");
+const signInSettings = lazyPage("access/sign_in_settings.js", "signInSettingsPage");
 const create = lazyPage("create.js", "createPage");
 const install = lazyPage("cluster/install.js", "installPage");
 const join = lazyPage("cluster/join.js", "joinPage");
@@ -60,6 +61,7 @@ const BACKUP_PAGES = {
 };
 
 const ALERT_PAGES = { silences, rules, channels };
+const SETTINGS_PAGES = { modules, "sign-in": signInSettings };
 
 // By the first part of the address; each takes the rest of it.
 const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal };
@@ -84,7 +86,7 @@ const ROUTES = {
   operations,
   events,
   updates,
-  settings: (rest) => (rest[0] === "modules" ? modules() : settings(rest)),
+  settings: (rest) => (Object.hasOwn(SETTINGS_PAGES, rest[0]) ? SETTINGS_PAGES[rest[0]]() : settings(rest)),
 };
 
 /** The route of an address: {module, build()}, or null. `build()` makes the page once `module` is loaded. */

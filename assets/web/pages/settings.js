@@ -3,6 +3,7 @@ import { fact } from "../components/detail_panel.js";
 import { h, icon } from "../components/dom.js";
 import { confirm, impactList } from "../components/forms/dialog.js";
 import { languageAndTheme } from "../components/frame/appearance.js";
+import { tag } from "../components/lists/entry_lines.js";
 import { stateMark } from "../components/status.js";
 import { time } from "../components/time.js";
 import { toast } from "../components/toast.js";
@@ -12,6 +13,7 @@ import { number, t } from "../i18n.js";
 import { isAllowed, mayOpenForm } from "../permissions.js";
 import { to } from "../router.js";
 import { loadState, reloadSoon, rowsOf, watch } from "../store.js";
+import { factorButtons, factorText, resetFactor } from "./access/second_factor.js";
 import { defaultModelSection } from "./node/processors.js";
 import { retentionSection } from "./retention.js";
 import { planLine } from "./vm/plans.js";
@@ -118,6 +120,7 @@ function userLine(user) {
     h("span", { class: "mark-cell" }, stateMark(user.disabled ? "disabled" : "active")),
     h("b", { class: "strong clip" }, name),
     h("span", { class: "muted" }, t(`role.${user.role}`)),
+    user.second_factor && tag(t("factor")),
     h(
       "span",
       { class: "muted hide-narrow" },
@@ -127,8 +130,12 @@ function userLine(user) {
     ),
     h(
       "span",
-      { class: "end btns" },
-      button(t("password.set-short"), () => setPassword(user), { "aria-label": t("password.set", { name }) }),
+      { class: "end btns user-buttons" },
+      user.second_factor &&
+        name !== currentUser()?.name &&
+        button(t("factor-reset"), () => resetFactor(user), { "aria-label": t("factor-reset.do", user) }),
+      !user.provider &&
+        button(t("password.set-short"), () => setPassword(user), { "aria-label": t("password.set", { name }) }),
       user.disabled
         ? button(
             t("enable"),
@@ -226,13 +233,27 @@ export function settingsPage() {
         draw();
       })
       .catch(() => {});
+  function loadAccount() {
+    get("/v1/auth/whoami")
+      .then((answer) => {
+        account = answer;
+        draw();
+      })
+      .catch(() => {});
+    loadSessions();
+  }
   function draw() {
     element.replaceChildren(
       h(
         "div",
         { class: "head" },
         h("h1", { class: "same" }, t("place.settings")),
-        h("a", { class: "btn compact end", href: to("settings", "modules") }, t("settings.modules")),
+        h(
+          "span",
+          { class: "end btns" },
+          h("a", { class: "btn compact", href: to("settings", "sign-in") }, t("settings.sign-in")),
+          h("a", { class: "btn compact", href: to("settings", "modules") }, t("settings.modules")),
+        ),
       ),
       h(
         "div",
@@ -251,8 +272,14 @@ export function settingsPage() {
             { class: "facts pad" },
             fact(t("col.name"), currentUser()?.name),
             fact(t("field.role"), account && t(`role.${account.role}`), account && t(`role.${account.role}.say`)),
+            fact(t("factor"), account && factorText(account)),
           ),
-          h("p", { class: "pad" }, button(t("password.own.short"), changeOwnPassword)),
+          h(
+            "p",
+            { class: "pad btns" },
+            !account?.provider && button(t("password.own.short"), changeOwnPassword),
+            account && factorButtons(account, loadAccount),
+          ),
         ),
         sessions.length > 0 &&
           h(
@@ -299,13 +326,7 @@ export function settingsPage() {
   const stops = ["plans", "users", "tokens"]
     .filter((kind) => isAllowed(`${kind.slice(0, -1)}.read`))
     .map((kind) => watch(kind, draw));
-  get("/v1/auth/whoami")
-    .then((answer) => {
-      account = answer;
-      draw();
-    })
-    .catch(() => {});
-  loadSessions();
+  loadAccount();
   draw();
   return { element, crumbs: () => [[t("place.settings"), ""]], end: () => stops.forEach((stop) => stop()) };
 }

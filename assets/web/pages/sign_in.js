@@ -1,49 +1,32 @@
-// The sign-in page.
+// The sign-in page. After name and password it may ask for a code, for a new password, and for a second factor.
 import { h, svg } from "../components/dom.js";
 import { errorBox } from "../components/forms/dialog.js";
-import { signIn as begin } from "../http.js";
+import { beginSession, get, send, sendAs } from "../http.js";
 import { t } from "../i18n.js";
+import { leaveForProvider, sessionFromProvider } from "./access/provider_redirect.js";
 
 const FIRST_USER = "admin@local";
 const FIRST_PASSWORD_FILE = "/var/lib/girginosvm/pki/first-password";
+const NO_CORRECTION = { spellcheck: "false", autocapitalize: "none" };
+
+const input = (name, autocomplete, attributes) => h("input", { class: "input", name, autocomplete, ...attributes });
+const field = (label, control) => h("label", { class: "sign-in-field" }, h("span", {}, label), control);
+const laterStep = (text, ...fields) => h("div", { hidden: true }, h("p", { class: "description" }, text), fields);
 
 /** `done()` is called when the session has begun. */
 export function signInPage(corner, done) {
   const error = errorBox();
-  const name = h("input", {
-    class: "input",
-    name: "username",
-    autocomplete: "username",
-    required: true,
-    spellcheck: "false",
-    autocapitalize: "none",
-  });
-  const password = h("input", {
-    class: "input",
-    name: "password",
-    type: "password",
-    autocomplete: "current-password",
-    required: true,
-  });
-  const newPassword = h("input", {
-    class: "input",
-    name: "new-password",
-    type: "password",
-    autocomplete: "new-password",
-    minlength: "12",
-  });
-  const repeatedPassword = h("input", {
-    class: "input",
-    name: "repeat-password",
-    type: "password",
-    autocomplete: "new-password",
-  });
-  const newPasswordField = h(
-    "div",
-    { hidden: true },
-    h("p", { class: "description" }, t("sign-in.choose")),
-    h("label", { class: "sign-in-field" }, h("span", {}, t("sign-in.new")), newPassword),
-    h("label", { class: "sign-in-field" }, h("span", {}, t("sign-in.repeat")), repeatedPassword),
+  const name = input("username", "username", { required: true, oninput: startAgain, ...NO_CORRECTION });
+  const password = input("password", "current-password", { type: "password", required: true, oninput: startAgain });
+  const code = input("code", "one-time-code", NO_CORRECTION);
+  const newPassword = input("new-password", "new-password", { type: "password", minlength: "12" });
+  const repeatedPassword = input("repeat-password", "new-password", { type: "password" });
+  const nameField = field(t("sign-in.name"), name);
+  const codeStep = laterStep(t("sign-in.code.say"), field(t("sign-in.code"), code));
+  const newPasswordStep = laterStep(
+    t("sign-in.choose"),
+    field(t("sign-in.new"), newPassword),
+    field(t("sign-in.repeat"), repeatedPassword),
   );
   const firstSignIn = h(
     "p",
@@ -53,6 +36,8 @@ export function signInPage(corner, done) {
     h("code", {}, FIRST_PASSWORD_FILE),
   );
   const button = h("button", { type: "submit", class: "btn primary" }, t("sign-in"));
+  const providerButtons = h("div", { class: "providers" });
+  const preferences = h("div", { class: "preferences" }, corner);
   const form = h(
     "form",
     { "aria-labelledby": "h-in", novalidate: true, onsubmit: submit },
@@ -60,51 +45,93 @@ export function signInPage(corner, done) {
     h("h1", { id: "h-in" }, t("sign-in.title", { host: location.hostname })),
     h("p", { class: "description" }, t("sign-in.say")),
     error.box,
-    h("label", { class: "sign-in-field" }, h("span", {}, t("sign-in.name")), name),
-    h("label", { class: "sign-in-field" }, h("span", {}, t("sign-in.password")), password),
-    newPasswordField,
+    nameField,
+    field(t("sign-in.password"), password),
+    codeStep,
+    newPasswordStep,
     button,
+    providerButtons,
     firstSignIn,
   );
+  // A session that needs a further step before it begins. It is kept, since a code opens only one.
+  let opened = null;
+
+  function startAgain() {
+    opened = null;
+    code.value = "";
+    codeStep.hidden = newPasswordStep.hidden = true;
+  }
+
+  function ask(step) {
+    error.clear();
+    step.hidden = false;
+    firstSignIn.hidden = true;
+    step.querySelector("input").focus();
+  }
+
+  function begin(session) {
+    beginSession(session);
+    done();
+  }
+
+  function refuse(control, problem) {
+    error.show(problem);
+    control.focus();
+  }
+
+  async function proceed() {
+    opened ??= await send("POST", "/v1/auth/login", {
+      email: name.value.trim(),
+      password: password.value,
+      ...(code.value && { code: code.value }),
+    });
+    codeStep.hidden = true;
+    if (opened.must_change_password) {
+      if (newPasswordStep.hidden) return ask(newPasswordStep);
+      if (newPassword.value.length < newPassword.minLength) return refuse(newPassword, { message: t("sign-in.short") });
+      if (newPassword.value !== repeatedPassword.value)
+        return refuse(repeatedPassword, { message: t("sign-in.differ") });
+      opened = await sendAs(opened.token, "/v1/auth/password", { current: password.value, new: newPassword.value });
+      password.value = newPassword.value;
+      newPasswordStep.hidden = true;
+    }
+    if (!opened.must_enable_second_factor) return begin(opened);
+    const { enrol } = await import("./access/enrolment.js");
+    await enrol(form, opened.token, password.value, () => begin(opened));
+    preferences.remove(); // another language would draw the page again, and lose the recovery codes
+  }
+
+  function showProblem(problem) {
+    if (problem.code === "code-required") return ask(codeStep);
+    if (opened && problem.status === 401) startAgain();
+    if (!newPasswordStep.hidden) return refuse(newPassword, problem);
+    const wrong = codeStep.hidden || problem.code === "sign-in-failed" ? password : code;
+    wrong.setAttribute("aria-invalid", "true");
+    wrong.value = "";
+    refuse(wrong, problem);
+  }
+
   async function submit(event) {
     event.preventDefault();
-    if (!newPasswordField.hidden && newPassword.value.length < newPassword.minLength) {
-      error.show({ message: t("sign-in.short") });
-      newPassword.focus();
-      return;
-    }
-    if (!newPasswordField.hidden && newPassword.value !== repeatedPassword.value) {
-      error.show({ message: t("sign-in.differ") });
-      repeatedPassword.focus();
-      return;
-    }
     button.disabled = true;
-    password.removeAttribute("aria-invalid");
-    try {
-      if (await begin(name.value.trim(), password.value, newPassword.value)) {
-        error.clear();
-        newPasswordField.hidden = false;
-        firstSignIn.hidden = true;
-        newPassword.focus();
-      } else done();
-    } catch (problem) {
-      error.show(problem);
-      if (!newPasswordField.hidden) {
-        button.disabled = false;
-        newPassword.focus();
-        return;
-      }
-      password.setAttribute("aria-invalid", "true");
-      password.value = "";
-      password.focus();
-    }
+    for (const control of [password, code]) control.removeAttribute("aria-invalid");
+    await proceed().catch(showProblem);
     button.disabled = false;
   }
-  return h(
-    "main",
-    { class: "sign-in" },
-    h("div", { class: "preferences" }, corner),
-    form,
-    h("footer", {}, h("p", {}, t("sign-in.foot"))),
-  );
+
+  function offer({ items: providers }) {
+    const buttonOf = ({ name, label }) =>
+      h(
+        "button",
+        { type: "button", class: "btn", onclick: () => leaveForProvider(name).catch(error.show) },
+        t("sign-in.with", { label }),
+      );
+    providerButtons.append(...providers.filter(({ kind }) => kind === "oidc").map(buttonOf));
+    if (providers.some(({ kind }) => kind === "ldap")) nameField.firstChild.textContent = t("sign-in.any-name");
+    if (providers.length) firstSignIn.hidden = true;
+  }
+
+  get("/v1/auth/providers").then(offer, () => {}); // local users sign in without it
+  sessionFromProvider().then((session) => session && begin(session), error.show);
+  return h("main", { class: "sign-in" }, preferences, form, h("footer", {}, h("p", {}, t("sign-in.foot"))));
 }

@@ -21,6 +21,7 @@ const ADMIN_ACTIONS = [
   "module.change",
   "portal.change",
   "firewall.enforce",
+  "firewall.expose",
   "pool.create",
   "network.create",
   "arpguard.change",

@@ -23,8 +23,8 @@ NAT = BridgeSpec("br-nat", "192.0.2.0/24", "192.0.2.1", nat=True)
 HOST_ADDRESS, GUEST_ADDRESS, HOST6, GUEST6 = "192.0.2.1", "192.0.2.10", "fd00:db8::1", "fd00:db8::10"
 UPLINK, OUTSIDE = "198.51.100.1", "198.51.100.2"
 MAC = "52:54:00:00:00:01"
-BLOCKED_TCP_PORTS = (1995, 1996, 1997, 1998, 7789, 49152)
-BLOCKED_UDP_PORTS = (1995, 1996, 1997, 1998, 7789)
+BLOCKED_TCP_PORTS = (1995, 1996, 1997, 7789, 49152)
+BLOCKED_UDP_PORTS = (1995, 1996, 1997, 7789)
 ORDINARY_PORT = 8080
 
 
@@ -202,6 +202,27 @@ async def test_management_ports_of_other_nodes_are_blocked(
     assert last_udp.recv(10) == b"x"
     assert ready_ports(tcp) == ([] if nodes.addresses else sorted((*BLOCKED_TCP_PORTS, 4995)))
     assert ready_ports(udp) == ([] if nodes.addresses else sorted(BLOCKED_UDP_PORTS))
+
+
+@pytest.mark.parametrize(("api_tap", "reached"), [("gvm1", [1996, 1997, 1998, 4996]), ("gvm2", [1998])])
+@pytest.mark.parametrize("node", [UPLINK, OUTSIDE], ids=["own node", "other node"])
+async def test_all_guests_reach_the_portal_and_allowed_ones_the_api(
+    network: GuestNetwork, node: str, api_tap: str, reached: list[int]
+) -> None:
+    packet_filter = NftPacketFilter()
+    await packet_filter.apply((InterfaceFilter("gvm1", MAC, (GUEST_ADDRESS,)),))
+    await packet_filter.block_management_ports(
+        ManagementEndpoints(NODE_ENDPOINTS.addresses, (4995, 4996), api_taps=(api_tap,), api_ports=(1996, 1997, 4996))
+    )
+    ports = (*BLOCKED_TCP_PORTS, 1998, 4995, 4996, ORDINARY_PORT)
+
+    def listen() -> list[socket.socket]:
+        return [network.socket(socket.AF_INET, socket.SOCK_STREAM, (node, port)) for port in ports]
+
+    *listeners, last = listen() if node == UPLINK else network.run_in(network.outside, listen)
+    network.run_in(network.guest, lambda: [network.connect(socket.AF_INET, (node, port)) for port in ports])
+    accept(last).close()
+    assert ready_ports(listeners) == reached
 
 
 async def test_bridged_guest_reaches_no_management_ports(network: GuestNetwork) -> None:

@@ -217,7 +217,7 @@ async def test_changed_rules_are_restored(guest: BridgedGuest, change: str) -> N
     listed = await run_checked("nft", "list", "ruleset")
     assert "gvm7" not in listed
     assert "gvm9" not in listed
-    assert "1995-1998" in listed
+    assert "1995-1997" in listed
 
 
 @pytest.mark.host

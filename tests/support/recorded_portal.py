@@ -6,12 +6,14 @@ import base64
 
 import msgspec
 
+from girginosvm.features.firewall.api_access import AllowApiAccess, DenyApiAccess
 from girginosvm.features.portal.certificate_commands import (
     RemovePortalCertificate,
     SetPortalCertificate,
     StorePortalCertificate,
 )
 from girginosvm.features.portal.commands import ChangePortal, DisablePortal, EnablePortal, ReportPortal
+from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 
@@ -37,3 +39,14 @@ def record_portal(log: LogRecorder) -> None:
     log.run(CERTIFICATE)
     log.run(RemovePortalCertificate())
     log.run(DisablePortal())
+    _record_api_access(log)
+
+
+def _record_api_access(log: LogRecorder) -> None:
+    """A billing system in a VM gets access to the API, loses it, and is deleted with it."""
+    names = {"image": log.id("image", "tiny"), "network": log.id("network", "default")}
+    vm = log.run(CreateVm(name="invoices", node=NODE, memory_mb=64, pool=log.id("pool", "default"), **names))["vm"]
+    for command in (AllowApiAccess, DenyApiAccess, AllowApiAccess):
+        log.run(command(vm=vm))
+    log.run(DestroyVm(vm=vm, force=True, purge=True))
+    log.report_vm(vm, "gone", observed_generation=2)

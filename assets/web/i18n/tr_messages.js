@@ -553,6 +553,8 @@ export default {
   "says.event.vm.firewall-confirmed": "{name} sanal makinesinin yeni güvenlik duvarı kuralları onaylandı",
   "says.event.vm.firewall-expired": "{name} sanal makinesinin yeni güvenlik duvarı kuralları onaylanmadı; önceki kurallar yeniden geçerli",
   "says.event.vm.firewall-failed": "{name} sanal makinesinin güvenlik duvarı etkin değil: {why}",
+  "says.event.vm.api-allowed": "{name} sanal makinesi API'ye erişebilir",
+  "says.event.vm.api-denied": "{name} sanal makinesi artık API'ye erişemez",
   "says.event.group.set": "{name} güvenlik grubunun kuralları ayarlandı",
   "says.event.group.removed": "{name} güvenlik grubu silindi",
   "says.event.group.enforced": "{name} güvenlik grubu müşteriler için zorunlu kılındı",

@@ -34,6 +34,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "image list": ("name", "version", "state", "size_bytes", "virtual_gb", "format", "signed", "id"),
     "net list": ("name", "kind", "bridge", "cidr", "gateway", "leased", "free", "id"),
     "vpc list": ("name", "project", "cidr", "gateway", "leased", "free", "id"),
+    "fw api list": ("name", "project", "id"),
     "fw group list": ("name", "vms", "enforced", "id"),
     "module list": ("name", "state", "expires", "nodes", "problem", "description"),
     "module audit": ("at", "text", "actor", "why"),

@@ -192,7 +192,8 @@ class ManagementEndpoints(msgspec.Struct, frozen=True):
     """Endpoints that guests must not reach: the management ports of all nodes.
 
     ``addresses`` are those of the nodes. ``ports`` are those of settings and centers, besides the default ones.
-    ``taps`` are interfaces of guests on this host that are not named ``gvm*``.
+    ``taps`` are interfaces of guests on this host that are not named ``gvm*``. The guests at ``api_taps`` may
+    connect to ``api_ports``.
 
     With a ``raft_port``, this host accepts leases, replicated disks and migrations from ``addresses`` only.
     ``closes_raft``: Raft too. That ends by itself after a minute, unless it is asked for again.
@@ -203,3 +204,5 @@ class ManagementEndpoints(msgspec.Struct, frozen=True):
     taps: tuple[str, ...] = ()
     raft_port: int = 0
     closes_raft: bool = False
+    api_taps: tuple[str, ...] = ()
+    api_ports: tuple[int, ...] = ()

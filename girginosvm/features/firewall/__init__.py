@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.firewall import commands, enforcement, groups, queries, schema, service
+from girginosvm.features.firewall import api_access, commands, enforcement, groups, queries, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -38,15 +38,20 @@ MANIFEST: Final = Feature(
         groups.RemoveGroup,
         enforcement.EnforceGroup,
         enforcement.ReleaseGroup,
+        api_access.ListApiAccess,
+        api_access.AllowApiAccess,
+        api_access.DenyApiAccess,
     ),
     schema=schema.CHANGES,
-    admin_permissions=("firewall.enforce",),
+    admin_permissions=("firewall.enforce", "firewall.expose"),
     holdings=(
         Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND),
         Holding("firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
         Holding("connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
         Holding("security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),  # made from the firewall
         Holding("enforced_group", customer=Delete()),
+        # An administrator allows it for one VM in one cluster.
+        Holding("api_access", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,
@@ -57,6 +62,8 @@ MANIFEST: Final = Feature(
         "vm.firewall-confirmed": "the new firewall rules of VM {name} were confirmed",
         "vm.firewall-expired": "the new firewall rules of VM {name} were not confirmed; the earlier ones apply again",
         "vm.firewall-failed": "the firewall of VM {name} is not in force: {why}",
+        "vm.api-allowed": "the guest of VM {name} can reach the API",
+        "vm.api-denied": "the guest of VM {name} can no longer reach the API",
         "group.set": "the rules of security group {name} were set",
         "group.enforced": "security group {name} is enforced for customers",
         "group.released": "security group {name} is no longer enforced",

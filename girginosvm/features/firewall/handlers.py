@@ -100,6 +100,7 @@ def _load(reader: Reader, context: NodeContext, vm: str) -> tuple[str, Firewall]
         policy=policy,
         rules=[_effective_rule(index, *pair) for index, pair in enumerate(rules)],
         observed_rules=[],
+        api_access=service.has_api_access(reader, vm),
     )
 
 

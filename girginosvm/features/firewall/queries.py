@@ -38,7 +38,7 @@ class EffectiveRule(msgspec.Struct, frozen=True, kw_only=True):
 
 class Firewall(msgspec.Struct, frozen=True, kw_only=True):
     """The firewall of a VM. ``state`` is `unknown` while its node does not answer. ``policy`` is what `fw set` takes.
-    ``observed_rules``: those on the node, if they are others than ``rules``."""
+    ``observed_rules``: those on the node, if they are others than ``rules``. ``api_access``: see `fw api allow`."""
 
     vm: str
     node: str
@@ -50,6 +50,7 @@ class Firewall(msgspec.Struct, frozen=True, kw_only=True):
     policy: FirewallPolicy
     rules: list[EffectiveRule]
     observed_rules: list[EffectiveRule]
+    api_access: bool = False
 
 
 class ObservedFirewall(msgspec.Struct, frozen=True):

@@ -46,4 +46,6 @@ CREATE TABLE enforced_group (
 """,
         level=3,
     ),
+    # The VMs whose guests can connect to the API of the nodes.
+    SchemaChange(4, "CREATE TABLE api_access (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;\n", level=3),
 )

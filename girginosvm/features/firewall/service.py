@@ -39,6 +39,11 @@ def get_firewall(db: Database, vm: str) -> VmFirewall:
     return firewall
 
 
+def has_api_access(db: Database, vm: str) -> bool:
+    """Return whether the guest of a VM may connect to the API of the nodes."""
+    return bool(db.value("SELECT 1 FROM api_access WHERE vm = ?", (vm,)))
+
+
 def store(tx: Tx, vm: str, policy: FirewallPolicy, *, previous: FirewallPolicy = OPEN, expires_at_ms: int = 0) -> None:
     """Write a new revision of the firewall of a VM, and record which security groups it uses."""
     used = sorted({name for each in (policy, previous) for name in (*each.groups, *named_groups(each.rules))})

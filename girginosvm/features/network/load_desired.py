@@ -103,9 +103,14 @@ def load_management(reader: Reader, context: NodeContext) -> tuple[ManagementEnd
     has_peers = reader.value("SELECT 1 FROM member WHERE id <> ? ORDER BY id", (context.node,))
     adopted = reader.column("SELECT id FROM vm WHERE node = ? AND adopted = 1 ORDER BY id", (context.node,))
     is_closed = settings.members_only and reader.level >= _ALL_ADDRESSES_LEVEL
+    apis = [*binds, *reader.column("SELECT api FROM member ORDER BY id")]
+    # Also those on other nodes, so that a VM has its access from the moment at which it arrives.
+    api_taps = reader.column("SELECT tap FROM vm_nic WHERE vm IN (SELECT vm FROM api_access) ORDER BY tap")
     management = ManagementEndpoints(
         addresses=all_node_addresses(reader),
         ports=tuple(sorted({settings.port, settings.raft_port, *(port for _, port in endpoints)})),
         raft_port=settings.raft_port if has_peers and is_closed else 0,
+        api_taps=tuple(filter(None, api_taps)),
+        api_ports=tuple(sorted({settings.port, *(parse_host_port(api)[1] for api in apis if is_host_port(api))})),
     )
     return management, frozenset(adopted)

@@ -29,7 +29,17 @@ class NetworkReconciler:
     """The host is read when the desired state or one of its devices has changed, and otherwise every 15 s."""
 
     name = "network"
-    watched_tables = ("network", "vm", "vm_nic", "member", "vm_migration", "replica", "center", "replication_address")
+    watched_tables = (
+        "network",
+        "vm",
+        "vm_nic",
+        "member",
+        "vm_migration",
+        "replica",
+        "center",
+        "replication_address",
+        "api_access",
+    )
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:

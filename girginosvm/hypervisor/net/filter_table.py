@@ -14,7 +14,7 @@ import msgspec
 
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks, shared_rules, tracking_rules
-from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS
+from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS, HAS_API_ACCESS
 from girginosvm.hypervisor.net.nftables import chain, hook, replace_rules
 from girginosvm.hypervisor.net.tracking_rules import Tracking
 
@@ -39,6 +39,7 @@ _OUTSIDE_BRIDGE: Final = (hook("prerouting", -450), 'iifname "gvm*" meta iifkind
 # For packets to the host itself. Only new connections: the host's own ones use such ports too.
 _HOST_INPUT: Final = (
     hook("input", -10),
+    f"{HAS_API_ACCESS} tcp dport 1996-1997 accept",  # the table of management ports decides
     f"{_FROM_GUEST} tcp dport {BLOCKED_TCP_PORTS} tcp flags & (syn | ack) == syn drop",
     f"{_FROM_GUEST} udp dport {BLOCKED_UDP_PORTS} drop",
 )

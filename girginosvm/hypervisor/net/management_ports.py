@@ -17,11 +17,12 @@ from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
 TABLE: Final = "girginosvm_nodes"
-# Raft, panel, center, portal; DRBD; migration and NBD; libvirt.
-_TCP_RANGES: Final = ((1995, 1998), (7789, 7988), (49152, 49215), (16509, 16509), (16514, 16514))
+# Raft, panel, center; DRBD; migration and NBD; libvirt. The tenant portal is open for guests, as for the internet.
+_TCP_RANGES: Final = ((1995, 1997), (7789, 7988), (49152, 49215), (16509, 16509), (16514, 16514))
 # Without the range that the host's own UDP queries use as source ports (ip_local_port_range).
 _UDP_RANGES: Final = (*(ports for ports in _TCP_RANGES if ports != (49152, 49215)), (VXLAN_PORT, VXLAN_PORT))
 _BETWEEN_NODES: Final = ((7789, 7988), (49152, 49215))  # DRBD, migration
+HAS_API_ACCESS: Final = f"meta mark & {marks.API_ACCESS:#x} != 0"
 _OPENS_CONNECTION: Final = "tcp flags & (syn | ack) == syn"
 # The Raft port is closed while it is in this set. An agent that does not run learns of no new member, so it expires.
 _CLOSED_RAFT: Final = "closed_raft"
@@ -43,10 +44,10 @@ BLOCKED_UDP_PORTS: Final = _port_set(_UDP_RANGES)
 
 def management_rules(management: ManagementEndpoints) -> str:
     """Return the chains of the family bridge. Raises HostError ``guard-invalid`` for text that is no single token."""
-    invalid = [name for name in management.taps if not DEVICE.fullmatch(name)]
+    invalid = [name for name in (*management.taps, *management.api_taps) if not DEVICE.fullmatch(name)]
     if invalid:
         raise HostError("guard-invalid", f"cannot block the management ports: invalid interface name {invalid[0]!r}")
-    taps = [f'"{name}"' for name in sorted(set(management.taps))]
+    taps, api_taps = ([f'"{name}"' for name in sorted(set(names))] for names in (management.taps, management.api_taps))
     closed = [
         # When a TCP header is fragmented, its flags may be in the second fragment, where no rule sees them (RFC 1858).
         "ip frag-off & 0x3fff != 0 ip protocol tcp drop",
@@ -56,6 +57,9 @@ def management_rules(management: ManagementEndpoints) -> str:
     rules = [hook("prerouting", -290)]  # after the anti-spoofing rules
     rules += [f"iifname {one_of(taps)} meta mark set meta mark | {marks.GUEST:#x}"] if taps else []
     rules.append(f"meta mark & {marks.GUEST:#x} == 0 accept")
+    if api_taps:
+        rules.append(f"meta mark set meta mark & {0xFFFFFFFF ^ marks.API_ACCESS:#x}")  # another program may use the bit
+        rules.append(f"iifname {one_of(api_taps)} meta mark set meta mark | {marks.API_ACCESS:#x}")
     addresses = _by_family((*management.addresses, LINK_GATEWAY))
     rules += [f"{family} daddr {listed} jump closed" for family, listed in addresses.items()]
     rules.append("ip6 daddr fe80::/10 jump closed")  # a link-local address does not say which node has it
@@ -87,7 +91,9 @@ def close_raft(port: int) -> str:
 
 
 def _closed_for_guests(management: ManagementEndpoints) -> list[str]:
+    to_api = f"{HAS_API_ACCESS} tcp dport {_port_set((), management.api_ports)} accept"
     return [
+        *([to_api] if management.api_taps and management.api_ports else []),
         f"tcp dport {_port_set(_TCP_RANGES, management.ports)} {_OPENS_CONNECTION} drop",
         f"udp dport {_port_set(_UDP_RANGES, management.ports)} drop",
     ]

@@ -6,6 +6,7 @@ from typing import Final
 GUEST: Final = 0x04000000  # a guest has sent it
 ESTABLISHED: Final = 0x02000000  # it belongs to a known connection
 BRIDGED: Final = 0x01000000  # it is not addressed to the host
+API_ACCESS: Final = 0x00800000  # its guest may connect to the API
 VPC: Final = 0x08000000  # it is routed from or to the VPC whose number is in the lower 16 bits
 VPC_MASK: Final = VPC | 0xFFFF
 RELAY_MASK: Final = 0xF0000000

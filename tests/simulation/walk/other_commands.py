@@ -51,6 +51,7 @@ LEFT_OUT = {
     "the place of a node only sets its failure domain, as SetDomain does": {"dcim"},
     "it stores a name, and changes no VM": {"reverse_dns"},
     "they only change the rules of firewalls; see test_enforcement.py": {"EnforceGroup", "ReleaseGroup"},
+    "they only open ports of the nodes; see test_api_access.py": {"AllowApiAccess", "DenyApiAccess"},
     "it only sends alerts; tests/unit/features/alert_channel has it": {"alert_channel"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},
     "it changes no VM; tests/simulation/update has it": {"update"},

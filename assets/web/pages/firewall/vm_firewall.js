@@ -6,12 +6,13 @@ import { operationToast } from "../../components/operation_toast.js";
 import { get, send } from "../../http.js";
 import { t } from "../../i18n.js";
 import { watch, watchStream } from "../../store.js";
+import { apiAccess } from "./api_access.js";
 import { confirmationNote, undoOption } from "./firewall_confirmation.js";
 import { observedRules } from "./firewall_observed.js";
 import { packetTest } from "./firewall_packet.js";
 import { policyEditor } from "./firewall_policy.js";
 
-const TABLES = ["firewall", "firewall_found", "security_group"];
+const TABLES = ["firewall", "firewall_found", "security_group", "api_access"];
 // Counters change without an event.
 const COUNTERS_MS = 5000;
 
@@ -35,12 +36,13 @@ export function firewallTab(id) {
     reload: load,
   });
   const observed = h("div", { class: "rule-form observed" });
+  const access = h("div", { class: "rule-form" });
   const heading = h("div", { class: "section-head" }, h("h3", {}, t("fw.observed")));
   const columns = h(
     "div",
     { class: "firewall-columns", hidden: true },
     desired.element,
-    h("div", { class: "rule-form" }, heading, observed, packet.element),
+    h("div", { class: "rule-form" }, heading, observed, packet.element, access),
   );
   const loading = h("p", { class: "muted" }, t("loading"));
   const element = h("div", { class: "firewall rule-form" }, loading, error.box, confirmation.element, columns);
@@ -66,6 +68,7 @@ export function firewallTab(id) {
 
   function showObserved(answer) {
     if (JSON.stringify(answer) !== JSON.stringify(firewall)) observed.replaceChildren(...observedRules(answer));
+    if (!firewall || answer.api_access !== firewall.api_access) access.replaceChildren(...apiAccess(id, answer));
     firewall = answer;
   }
 

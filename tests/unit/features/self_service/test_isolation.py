@@ -1,0 +1,209 @@
+"""Every tenant route is tried with every kind of object of another customer, and answers as if that did not exist.
+
+A new route, or a new field of one, fails here until it is in ``CASES`` or ``PLAIN_FIELDS``.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+from urllib.parse import quote, urlencode
+
+import aiohttp
+import pytest
+
+from girginosvm.core.tenant_actions import TenantRequest
+from girginosvm.features.registry import REGISTRY
+from tests.support.self_service import DESTINATION_NAME, NODE_NAME, SSH_KEY, Hosting, serve_hosting
+from tests.support.tenant_api import Answer, TenantClient
+
+ROUTES = {f"{kind.action.method} {kind.action.path}": kind for kind in REGISTRY.tenant_actions}
+# For each route a request of acme. A value with "$" names an object, by its kind in ``Hosting.own``.
+VM = {"vm": "$vm"}
+CASES: dict[str, dict[str, Any]] = {
+    "GET /v1/vms": {"search": "$vm"},
+    "GET /v1/vms/{vm}": VM,
+    "POST /v1/vms/{vm}/start": VM,
+    "POST /v1/vms/{vm}/stop": VM,
+    "POST /v1/vms/{vm}/reboot": VM,
+    "GET /v1/vms/{vm}/console": VM,
+    "GET /v1/vms/{vm}/metrics": VM,
+    "GET /v1/vms/{vm}/traffic": VM,
+    "POST /v1/vms/{vm}/rebuild": VM | {"image": "$image", "confirm": True},
+    "POST /v1/vms/{vm}/password": VM | {"password": "a new password"},
+    "POST /v1/vms/{vm}/ssh-keys": VM | {"ssh_keys": SSH_KEY},
+    "POST /v1/vms/{vm}/rescue": VM | {"iso": "$iso"},
+    "GET /v1/vms/{vm}/reverse-dns": VM,
+    "POST /v1/vms/{vm}/reverse-dns": VM | {"address": "$address", "name": "mail.example.com"},
+    "POST /v1/vms": {"name": "new", "plan": "$plan", "image": "$image", "network": "$network", "project": "$project"},
+    "POST /v1/vms/{vm}/resize": VM | {"plan": "$plan"},
+    "POST /v1/vms/{vm}/grow-disk": VM,
+    "DELETE /v1/vms/{vm}": VM,
+    "GET /v1/vms/{vm}/snapshots": VM,
+    "POST /v1/vms/{vm}/snapshots": VM,
+    "POST /v1/vms/{vm}/snapshots/{snapshot}/revert": VM | {"snapshot": "$snapshot", "confirm": True},
+    "DELETE /v1/vms/{vm}/snapshots/{snapshot}": VM | {"snapshot": "$snapshot"},
+    "GET /v1/backups": VM,
+    "POST /v1/vms/{vm}/backups": VM,
+    "POST /v1/backups/{backup}/restore": {"backup": "$backup", "confirm": True},
+    "DELETE /v1/backups/{backup}": {"backup": "$backup"},
+    "GET /v1/vms/{vm}/firewall": VM,
+    "POST /v1/vms/{vm}/firewall": VM | {"rules": []},
+    "GET /v1/vpcs": {},
+    "POST /v1/vpcs": {"name": "new", "cidr": "10.0.0.0/24", "project": "$project"},
+    "DELETE /v1/vpcs/{vpc}": {"vpc": "$vpc"},
+    "POST /v1/vms/{vm}/vpcs": VM | {"vpc": "$vpc"},
+    "DELETE /v1/vms/{vm}/vpcs/{vpc}": VM | {"vpc": "$vpc"},
+    "GET /v1/offers": {},
+    "GET /v1/quota": {},
+    "GET /v1/operations": VM,
+    "GET /v1/operations/{operation}": {"operation": "$operation"},
+    "GET /v1/events": VM,
+    "POST /v1/auth/login": {"email": "nobody@example.org", "password": "not the password", "customer": "$project"},
+    "POST /v1/auth/link": {"secret": "$user-id"},
+    "POST /v1/auth/logout": {},
+    "GET /v1/auth/whoami": {},
+    "POST /v1/auth/password": {"new": "a new long password"},
+    "POST /v1/auth/totp": {},
+    "POST /v1/auth/totp/confirm": {"code": "000000"},
+    "POST /v1/auth/totp/disable": {"code": "000000"},
+    "GET /v1/users": {},
+    "POST /v1/users": {"email": "new@example.org"},
+    "POST /v1/users/{user}/invitation": {"user": "$user"},
+    "PATCH /v1/users/{user}": {"user": "$user", "role": "owner"},
+    "DELETE /v1/users/{user}": {"user": "$user"},
+    "GET /v1/tokens": {},
+    "POST /v1/tokens": {"name": "new"},
+    "DELETE /v1/tokens/{token}": {"token": "$token"},
+}
+# Fields that name no existing object. Tests below cover the names of new objects, cursors, filters and rules.
+PLAIN_FIELDS = {
+    *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
+    *("force", "isolated", "kind", "limit", "name", "new", "note", "password", "range", "revision", "role", "rules"),
+    *("sort", "ssh_keys", "user_data"),
+}
+GUEST_USERS = {"POST /v1/vms/{vm}/password", "POST /v1/vms/{vm}/ssh-keys"}  # their ``user`` is one in the guest
+# They need a host, which these tests do not have, to answer for an own VM.
+ASK_THE_HOST = {"GET /v1/vms/{vm}/console", "GET /v1/vms/{vm}/metrics"}
+
+
+def references(route: str) -> list[str]:
+    return [name for name, value in CASES[route].items() if str(value).startswith("$")]
+
+
+def own_request(hosting: Hosting, route: str) -> dict[str, Any]:
+    return CASES[route] | {name: hosting.own[CASES[route][name][1:]] for name in references(route)}
+
+
+async def send(client: TenantClient, kind: type[TenantRequest], values: dict[str, Any]) -> Answer:
+    action = kind.action
+    path = action.path.format(**{name: quote(values[name], safe="") for name in action.path_fields})
+    rest = {name: value for name, value in values.items() if name not in action.path_fields}
+    if action.method == "GET":
+        return await client.send("GET", f"{path}?{urlencode(rest)}")
+    return await client.send(action.method, path, rest)
+
+
+def unused_like(text: str) -> str:
+    """Return a name, ID or address of the same form that no object has."""
+    if re.fullmatch(r"[0-9a-f-]{36}", text):
+        return text[:-12] + "0" * 12
+    return text.replace("beta", "zeta").replace("198.18.2.", "198.18.9.")
+
+
+def comparable(answer: Answer, value: str) -> tuple[int, Any]:
+    body = answer.json and {name: item for name, item in answer.json.items() if name not in ("instance", "request_id")}
+    return answer.status, str(body).replace(value, "VALUE")
+
+
+def secrets_in(hosting: Hosting, text: str) -> list[str]:
+    words = ("beta", NODE_NAME, DESTINATION_NAME, "/var/lib", "girginosvm ", "root@", *hosting.foreign.values())
+    return [word for word in words if word in text]
+
+
+def test_every_route_has_a_case_with_all_fields_that_name_objects() -> None:
+    assert sorted(CASES) == sorted(ROUTES)
+    for route, kind in ROUTES.items():
+        plain = PLAIN_FIELDS | ({"user"} if route in GUEST_USERS else set())
+        assert set(kind.__struct_fields__) - plain - set(references(route)) == set(), route
+
+
+async def test_objects_of_another_customer_are_answered_like_those_that_do_not_exist(tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        before = [
+            hosting.engine.rows(f"SELECT * FROM {table}") for table in ("vm", "operation", "network", "tenant_user")
+        ]
+        for route in sorted(CASES.keys() - {"POST /v1/auth/login"}):
+            request = own_request(hosting, route)
+            for name in references(route):
+                for kind, foreign in hosting.foreign.items():
+                    answers = [
+                        comparable(await send(hosting.ada, ROUTES[route], request | {name: value}), value)
+                        for value in (foreign, unused_like(foreign))
+                    ]
+                    assert answers[0] == answers[1], f"{route}: {name} = {kind}"
+                    assert answers[0][0] in (401, 404, 422) or name == "search", f"{route}: {name} = {kind}"
+                    assert secrets_in(hosting, answers[0][1]) == []
+        assert before == [
+            hosting.engine.rows(f"SELECT * FROM {table}") for table in ("vm", "operation", "network", "tenant_user")
+        ]
+
+
+async def test_sign_in_does_not_tell_whether_a_customer_exists(tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        route, visitor = "POST /v1/auth/login", hosting.portal.visitor()
+        answers = [await send(visitor, ROUTES[route], CASES[route] | {"customer": name}) for name in ("beta", "zeta")]
+        assert comparable(answers[0], "beta") == comparable(answers[1], "zeta")
+
+
+@pytest.mark.parametrize("route", sorted(CASES.keys() - ASK_THE_HOST))
+async def test_answer_for_own_objects_names_no_node_and_no_other_customer(route: str, tmp_path) -> None:
+    """It also shows that the requests above were refused for their foreign object, and not for another reason."""
+    async with serve_hosting(tmp_path) as hosting:
+        answer = await send(hosting.ada, ROUTES[route], own_request(hosting, route))
+        assert answer.status < 500, answer.text
+        assert answer.status != 404, answer.text
+        assert secrets_in(hosting, answer.text) == []
+
+
+async def test_whole_lists_name_no_node_and_no_other_customer(tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        for kind in ROUTES.values():
+            if kind.action.method == "GET" and not kind.action.path_fields:
+                assert secrets_in(hosting, str(await hosting.get(kind.action.path))) == [], kind
+        assert (await hosting.get("/v1/users?filter=email~beta"))["items"] == []
+
+
+@pytest.mark.parametrize("path", ["/v1/vms", "/v1/backups", "/v1/operations", "/v1/events", "/v1/users"])
+async def test_cursor_of_another_customer_shows_only_own_rows(path: str, tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        hosting.back_up(hosting.add_vm("beta-second", "beta"))
+        hosting.portal.tenant(hosting.beta, email="beta-second@example.org")
+        cursor = (await hosting.bob.send("GET", f"{path}?limit=1")).json["next"]
+        assert cursor
+        assert secrets_in(hosting, str((await hosting.get(f"{path}?cursor={cursor}"))["items"])) == []
+
+
+async def test_names_of_another_customer_are_free_for_new_objects(tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        for route, kind in [
+            ("POST /v1/vms", "vm"),
+            *(("POST /v1/vpcs", each) for each in ("vpc", "stored-vpc", "network")),
+        ]:
+            request = own_request(hosting, route) | {"name": hosting.foreign[kind]}
+            assert (await send(hosting.ada, ROUTES[route], request)).status in (201, 202), kind
+
+
+async def test_console_of_another_customer_is_refused_in_the_handshake(tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        with pytest.raises(aiohttp.WSServerHandshakeError) as caught:
+            await hosting.ada.connect(f"/v1/vms/{hosting.foreign['vm-id']}/console")
+        assert caught.value.status == 404
+
+
+async def test_readers_change_nothing(tmp_path) -> None:
+    async with serve_hosting(tmp_path) as hosting:
+        reader = hosting.portal.tenant(hosting.acme, role="reader")
+        for route, kind in ROUTES.items():
+            if kind.acts() and ".self_service." in kind.__module__:
+                assert (await send(reader, kind, own_request(hosting, route))).code == "tenant-role-low", route

@@ -7,8 +7,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
+from girginosvm.core.access import Actor
+from girginosvm.core.action import Command
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.backup_destination.commands import StoreDestination
 from girginosvm.features.customer.commands import ChangeCustomer
 from girginosvm.features.image.commands import RecordImage
@@ -16,6 +21,7 @@ from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.vpc import CreateVpc
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.offer.commands import AddOffers
+from girginosvm.features.portal.commands import EnablePortal
 from girginosvm.features.self_service.ownership import stored_vpc_name
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.tenant.session_commands import RecordTenantToken
@@ -26,11 +32,12 @@ from girginosvm.features.vm_backup.reports import BeginVmBackup, CompleteBackup,
 from girginosvm.features.vm_backup.vm_spec import load_spec
 from girginosvm.features.vm_plan.commands import AddPlan
 from tests.support.customer_cluster import CustomerCluster
-from tests.support.feature_engine import FACTS, NODE
-from tests.support.tenant_api import Portal, TenantClient, serve_tenants
+from tests.support.feature_engine import ADMIN, FACTS, NODE
+from tests.support.tenant_api import ORIGIN, Portal, TenantClient, serve_tenants
 
 NODE_NAME = "secret-host"
 DESTINATION_NAME = "secret-store"
+OPERATOR = replace(ADMIN, name="secret-operator")
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada@desk"
 
 
@@ -45,6 +52,7 @@ class Hosting(CustomerCluster):
     def furnish(self, portal: Portal) -> None:
         self.portal = portal
         self.run(ReportNode(node=NODE, name=NODE_NAME, facts=FACTS))
+        self.run(EnablePortal(public_url=ORIGIN))
         settings = DestinationSettings(kind="local", path="/mnt/vms")
         self.destination = self.run(StoreDestination(name=DESTINATION_NAME, settings=settings))["destination"]
         self.run(AddOffers(destinations=(self.destination,)))
@@ -94,7 +102,9 @@ class Hosting(CustomerCluster):
 
     def _add_image(self, name: str, sha256: str, *, iso: bool) -> str:
         sizes = {"size_bytes": 1, "virtual_bytes": GIB}
-        record = RecordImage(name=name, node=NODE, source="upload", sha256=sha256, format="raw", iso=iso, state="ready", **sizes)
+        record = RecordImage(
+            name=name, node=NODE, source="upload", sha256=sha256, format="raw", iso=iso, state="ready", **sizes
+        )
         return str(self.run(record)["image"])
 
     def finish_task(self, vm: str, **result: Any) -> None:
@@ -113,6 +123,19 @@ class Hosting(CustomerCluster):
         result = CompleteBackup(id=backup, taken_at_ms=self.engine.now_ms, consistency="frozen", spec=spec, **place)
         self.run(ReportVmBackup(vm=vm, node=NODE, backup=backup, result=result))
         return str(backup)
+
+    def secrets_in(self, text: str) -> list[str]:
+        """Return the words in a text that ada must not read: about beta, the node, the pool and the operator."""
+        about_provider = (NODE_NAME, f'"{NODE}"', self.id("pool", "default"), "/var/lib", "/mnt", OPERATOR.name)
+        words = ("beta", *self.foreign.values(), DESTINATION_NAME, self.destination, "girginosvm ", *about_provider)
+        return [word for word in words if word in text]
+
+    def run(self, command: Command, **options: Any) -> Any:
+        return super().run(command, **{"actor": OPERATOR, **options})
+
+    def actor_of(self, client: TenantClient, customer: str) -> Actor:
+        """Return the actor with which the commands of a tenant are applied."""
+        return Tenant(customer=customer, user=client.user, name="tenant@example.org", role=TenantRole.OWNER).actor
 
     async def get(self, path: str) -> Any:
         """Return the body of a successful answer to ada."""

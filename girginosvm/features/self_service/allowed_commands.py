@@ -33,6 +33,9 @@ from girginosvm.features.reverse_dns.commands import SetReverseName
 from girginosvm.features.self_service import limits, ownership
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.tenant.credentials import read_only_error
+from girginosvm.features.tenant.second_factor_commands import CountTenantCode
+from girginosvm.features.tenant.session_commands import OpenTenantSession
+from girginosvm.features.tenant.user_commands import RecordSignInLink
 from girginosvm.features.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.features.vm.records import disks_of, nics_of
@@ -55,8 +58,7 @@ class _Rule(NamedTuple):
 
 def check(tx: Tx, command: Command) -> None:
     """Raise the reason for which a tenant may not run this command. Commands of other actors pass."""
-    # The commands about users, sessions and tokens check their tenant themselves.
-    if tx.actor.kind != TENANT_KIND or command.action.permission.startswith("tenant."):
+    if tx.actor.kind != TENANT_KIND or checks_its_tenant(type(command)):
         return
     rule = RULES.get(type(command))
     if rule is None or not _given_fields(command) <= set(rule.fields.split()):
@@ -68,6 +70,12 @@ def check(tx: Tx, command: Command) -> None:
         _require_changeable_vm(tx, customer, vm)
     if rule.check:
         rule.check(tx, customer, command)
+
+
+def checks_its_tenant(kind: type[Command]) -> bool:
+    """Return whether a command is about users, sessions or tokens, and refuses other customers' tenants by itself."""
+    is_before_sign_in = kind in (RecordSignInLink, OpenTenantSession, CountTenantCode)
+    return kind.action.permission.startswith("tenant.") and not is_before_sign_in
 
 
 def require_not_suspended(db: Database, vm: str) -> None:
@@ -161,7 +169,8 @@ def _check_growth(tx: Tx, customer: Customer, command: GrowDisk) -> None:
 def _check_firewall(tx: Tx, customer: Customer, command: SetFirewall) -> None:
     """A rule with a security group would let a tenant test which groups exist, and which VMs are in them."""
     present = get_firewall(tx, command.vm).policy_at(tx.log_time_ms).rules
-    if any(named_groups([rule]) and rule not in present for rule in command.rules or ()):
+    before, after = ([rule for rule in rules if named_groups([rule])] for rules in (present, command.rules or ()))
+    if after != before:
         raise invalid("/rules", phrase("only your provider can use security groups"))
 
 
@@ -186,8 +195,10 @@ def _check_restore(tx: Tx, customer: Customer, command: RestoreBackup) -> None:
         _require_changeable_vm(tx, customer, backup.vm)
     else:
         _require_self_service(tx, customer, command)
-        if not ownership.owns_project(tx, customer.id, backup.spec.project):  # the project of the new VM
-            raise _provider_only()
+        usable = {network.name for network in ownership.usable_networks(tx, customer.id)}
+        if any(nic.network not in usable for nic in backup.spec.nics):
+            detail = phrase("a network of this backup no longer exists, or is not offered to you; ask your provider")
+            raise Forbidden("provider-only", detail)
 
 
 def _check_new_vpc(tx: Tx, customer: Customer, command: CreateVpc) -> None:

@@ -10,10 +10,11 @@ from typing import Final
 from girginosvm.core.errors import Conflict, ErrorInfo, Problem, ResourceExhausted, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.tenant.errors import SAFE_CODES, hide_details
+from girginosvm.features.tenant import errors as account_errors
+from girginosvm.features.tenant.errors import hide_details
 
 # Their details repeat only what the tenant has sent, or concern only its customer.
-_SAFE_CODES: Final = SAFE_CODES | {
+SAFE_CODES: Final = account_errors.SAFE_CODES | {
     "provider-only",
     "quota-exceeded",
     "reverse-name-invalid",
@@ -71,8 +72,11 @@ _ABOUT_NAME: Final = ("name-taken", "network-exists", "snapshot-exists")
 
 
 def for_tenant(problem: Problem) -> Problem:
-    """Return an error as a tenant may see it, with the same status."""
-    if problem.code in _SAFE_CODES:
+    """Return an error as a tenant may see it. Its status stays."""
+    if problem.code in SAFE_CODES:
+        # A value is also invalid if it is too large for the node or the pool, as more vCPUs than the host has.
+        if problem.detail_message and problem.detail_message.values.keys() & {"node", "pool"}:
+            return type(problem)(_NO_CAPACITY.code, _NO_CAPACITY.cause)
         if "girginosvm " in problem.hint or "--" in problem.hint:  # tenants have no command line
             problem.set_hint("")
         return problem
@@ -86,5 +90,5 @@ def for_tenant(problem: Problem) -> Problem:
 
 def failure_for_tenant(stored_code: str) -> ErrorInfo:
     """Return why an operation has failed, as a tenant may see it. Only the code is used: the text is the host's."""
-    shown = for_tenant(Conflict(stored_code, "")) if stored_code not in _SAFE_CODES else _GENERAL
+    shown = for_tenant(Conflict(stored_code, "")) if stored_code not in SAFE_CODES else _GENERAL
     return ErrorInfo(shown.code, shown.detail, shown.detail_message)

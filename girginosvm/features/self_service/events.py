@@ -39,7 +39,9 @@ UNCHANGED_KINDS: Final = (
     "vm.unsuspended",
     "vm.unthrottled",
 )
-SHOWN_VALUES: Final = ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "snapshot", "user")
+SHOWN_VALUES: Final = frozenset(
+    ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "size", "snapshot", "user")
+)
 # The operators' texts of these kinds have a reason of the host, a destination or a setting that tenants do not know.
 _OWN_TEXTS: Final = {
     "vm.backed-up": phrase("VM {name} was backed up", name=""),

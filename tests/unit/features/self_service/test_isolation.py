@@ -13,8 +13,10 @@ import aiohttp
 import pytest
 
 from girginosvm.core.tenant_actions import TenantRequest
+from girginosvm.daemon.api.executor import fields_with
 from girginosvm.features.registry import REGISTRY
-from tests.support.self_service import DESTINATION_NAME, NODE_NAME, SSH_KEY, Hosting, serve_hosting
+from girginosvm.http.tenants.app import create_tenant_app
+from tests.support.self_service import SSH_KEY, Hosting
 from tests.support.tenant_api import Answer, TenantClient
 
 ROUTES = {f"{kind.action.method} {kind.action.path}": kind for kind in REGISTRY.tenant_actions}
@@ -85,6 +87,20 @@ PLAIN_FIELDS = {
 GUEST_USERS = {"POST /v1/vms/{vm}/password", "POST /v1/vms/{vm}/ssh-keys"}  # their ``user`` is one in the guest
 # They need a host, which these tests do not have, to answer for an own VM.
 ASK_THE_HOST = {"GET /v1/vms/{vm}/console", "GET /v1/vms/{vm}/metrics"}
+# The errors for the requests of ``CASES``. All others succeed.
+REFUSED = {
+    "POST /v1/auth/link": "link-invalid",
+    "POST /v1/auth/login": "sign-in-failed",
+    "POST /v1/auth/totp/confirm": "second-factor-missing",
+    "POST /v1/auth/totp/disable": "second-factor-missing",
+    "POST /v1/users/{user}/invitation": "invitation-own",
+    "DELETE /v1/users/{user}": "last-owner",
+    "POST /v1/vms/{vm}/rebuild": "vm-has-snapshots",
+    "POST /v1/vms/{vm}/grow-disk": "body-invalid",
+    "DELETE /v1/vms/{vm}/vpcs/{vpc}": "body-invalid",
+}
+READS = sorted(route for route in CASES.keys() - ASK_THE_HOST if route.startswith("GET "))
+CHANGES = sorted(route for route in CASES if not route.startswith("GET "))
 
 
 def references(route: str) -> list[str]:
@@ -107,18 +123,19 @@ async def send(client: TenantClient, kind: type[TenantRequest], values: dict[str
 def unused_like(text: str) -> str:
     """Return a name, ID or address of the same form that no object has."""
     if re.fullmatch(r"[0-9a-f-]{36}", text):
-        return text[:-12] + "0" * 12
+        return text[:-12] + "f" * 12
     return text.replace("beta", "zeta").replace("198.18.2.", "198.18.9.")
 
 
-def comparable(answer: Answer, value: str) -> tuple[int, Any]:
+def comparable(answer: Answer, value: str) -> tuple[int, list[str], str]:
+    """Return the status, the names of the headers, and the body without what the request itself has caused."""
     body = answer.json and {name: item for name, item in answer.json.items() if name not in ("instance", "request_id")}
-    return answer.status, str(body).replace(value, "VALUE")
+    return answer.status, sorted(answer.headers), str(body).replace(value, "VALUE")
 
 
-def secrets_in(hosting: Hosting, text: str) -> list[str]:
-    words = ("beta", NODE_NAME, DESTINATION_NAME, "/var/lib", "girginosvm ", "root@", *hosting.foreign.values())
-    return [word for word in words if word in text]
+def objects(hosting: Hosting) -> list[Any]:
+    tables = ("vm", "vm_nic", "operation", "network", "snapshot", "vm_backup", "tenant_user", "tenant_token")
+    return [hosting.engine.rows(f"SELECT * FROM {table}") for table in tables]
 
 
 def test_every_route_has_a_case_with_all_fields_that_name_objects() -> None:
@@ -126,84 +143,92 @@ def test_every_route_has_a_case_with_all_fields_that_name_objects() -> None:
     for route, kind in ROUTES.items():
         plain = PLAIN_FIELDS | ({"user"} if route in GUEST_USERS else set())
         assert set(kind.__struct_fields__) - plain - set(references(route)) == set(), route
+        assert {name for name, _ in fields_with("ref", kind)} <= set(references(route)), route
 
 
-async def test_objects_of_another_customer_are_answered_like_those_that_do_not_exist(tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        before = [
-            hosting.engine.rows(f"SELECT * FROM {table}") for table in ("vm", "operation", "network", "tenant_user")
-        ]
-        for route in sorted(CASES.keys() - {"POST /v1/auth/login"}):
-            request = own_request(hosting, route)
-            for name in references(route):
-                for kind, foreign in hosting.foreign.items():
-                    answers = [
-                        comparable(await send(hosting.ada, ROUTES[route], request | {name: value}), value)
-                        for value in (foreign, unused_like(foreign))
-                    ]
-                    assert answers[0] == answers[1], f"{route}: {name} = {kind}"
-                    assert answers[0][0] in (401, 404, 422) or name == "search", f"{route}: {name} = {kind}"
-                    assert secrets_in(hosting, answers[0][1]) == []
-        assert before == [
-            hosting.engine.rows(f"SELECT * FROM {table}") for table in ("vm", "operation", "network", "tenant_user")
-        ]
+async def test_the_socket_of_tenants_has_no_other_routes(hosting: Hosting) -> None:
+    app = create_tenant_app(REGISTRY, hosting.portal.backend, hosting.portal.harness.context.log)
+    served = {f"{route.method} {route.resource.canonical}" for route in app.router.routes()}
+    assert served - CASES.keys() == {"GET /v1/openapi.json", "HEAD /v1/openapi.json"}
 
 
-async def test_sign_in_does_not_tell_whether_a_customer_exists(tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        route, visitor = "POST /v1/auth/login", hosting.portal.visitor()
-        answers = [await send(visitor, ROUTES[route], CASES[route] | {"customer": name}) for name in ("beta", "zeta")]
-        assert comparable(answers[0], "beta") == comparable(answers[1], "zeta")
+async def test_objects_of_another_customer_are_answered_like_those_that_do_not_exist(hosting: Hosting) -> None:
+    before = objects(hosting)
+    for route in sorted(CASES.keys() - {"POST /v1/auth/login"}):
+        request = own_request(hosting, route)
+        for name in references(route):
+            for kind, foreign in hosting.foreign.items():
+                case, unused = f"{route}: {name} = {kind}", unused_like(foreign)
+                found, missing = [
+                    comparable(await send(hosting.ada, ROUTES[route], request | {name: value}), value)
+                    for value in (foreign, unused)
+                ]
+                assert foreign != unused, case
+                assert found == missing, case
+                assert found[0] in (401, 404, 422) or name == "search", case
+                assert hosting.secrets_in(found[2]) == [], case
+    assert objects(hosting) == before
 
 
-@pytest.mark.parametrize("route", sorted(CASES.keys() - ASK_THE_HOST))
-async def test_answer_for_own_objects_names_no_node_and_no_other_customer(route: str, tmp_path) -> None:
+async def test_sign_in_does_not_tell_whether_a_customer_exists(hosting: Hosting) -> None:
+    route, visitor = "POST /v1/auth/login", hosting.portal.visitor()
+    answers = [await send(visitor, ROUTES[route], CASES[route] | {"customer": name}) for name in ("beta", "zeta")]
+    assert comparable(answers[0], "beta") == comparable(answers[1], "zeta")
+
+
+async def test_reads_of_own_objects_name_no_node_and_no_other_customer(hosting: Hosting) -> None:
+    """Lists are read with their filter, and without."""
+    for route in READS:
+        whole = {name: hosting.own[name] for name in ROUTES[route].action.path_fields}
+        for request in (own_request(hosting, route), whole):
+            answer = await send(hosting.ada, ROUTES[route], request)
+            assert (answer.status, hosting.secrets_in(answer.text)) == (200, []), route
+    assert (await hosting.get("/v1/users?filter=email~beta"))["items"] == []
+
+
+@pytest.mark.parametrize("route", CHANGES)
+async def test_change_of_own_objects_names_no_node_and_no_other_customer(route: str, hosting: Hosting) -> None:
     """It also shows that the requests above were refused for their foreign object, and not for another reason."""
-    async with serve_hosting(tmp_path) as hosting:
-        answer = await send(hosting.ada, ROUTES[route], own_request(hosting, route))
-        assert answer.status < 500, answer.text
-        assert answer.status != 404, answer.text
-        assert secrets_in(hosting, answer.text) == []
+    answer = await send(hosting.ada, ROUTES[route], own_request(hosting, route))
+    assert (answer.code, hosting.secrets_in(answer.text)) == (REFUSED.get(route, ""), []), answer.text
+    history = [(await hosting.ada.send("GET", path)).text for path in ("/v1/operations", "/v1/events")]
+    assert hosting.secrets_in(str(history)) == []
 
 
-async def test_whole_lists_name_no_node_and_no_other_customer(tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        for kind in ROUTES.values():
-            if kind.action.method == "GET" and not kind.action.path_fields:
-                assert secrets_in(hosting, str(await hosting.get(kind.action.path))) == [], kind
-        assert (await hosting.get("/v1/users?filter=email~beta"))["items"] == []
-
-
-@pytest.mark.parametrize("path", ["/v1/vms", "/v1/backups", "/v1/operations", "/v1/events", "/v1/users"])
-async def test_cursor_of_another_customer_shows_only_own_rows(path: str, tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        hosting.back_up(hosting.add_vm("beta-second", "beta"))
-        hosting.portal.tenant(hosting.beta, email="beta-second@example.org")
+async def test_cursor_of_another_customer_shows_only_own_rows(hosting: Hosting) -> None:
+    hosting.back_up(hosting.add_vm("beta-second", "beta"))
+    hosting.portal.tenant(hosting.beta, email="beta-second@example.org")
+    for path in ("/v1/vms", "/v1/backups", "/v1/operations", "/v1/events", "/v1/users"):
         cursor = (await hosting.bob.send("GET", f"{path}?limit=1")).json["next"]
-        assert cursor
-        assert secrets_in(hosting, str((await hosting.get(f"{path}?cursor={cursor}"))["items"])) == []
+        assert cursor, path
+        assert hosting.secrets_in(str((await hosting.get(f"{path}?cursor={cursor}"))["items"])) == [], path
 
 
-async def test_names_of_another_customer_are_free_for_new_objects(tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        for route, kind in [
-            ("POST /v1/vms", "vm"),
-            *(("POST /v1/vpcs", each) for each in ("vpc", "stored-vpc", "network")),
-        ]:
-            request = own_request(hosting, route) | {"name": hosting.foreign[kind]}
-            assert (await send(hosting.ada, ROUTES[route], request)).status in (201, 202), kind
+async def test_names_of_another_customer_are_free_for_new_objects(hosting: Hosting) -> None:
+    for route, name, kind in [
+        ("POST /v1/vms", "name", "vm"),
+        ("POST /v1/vms/{vm}/snapshots", "name", "snapshot"),
+        ("POST /v1/users", "email", "user"),
+        ("POST /v1/tokens", "name", "token"),
+        *(("POST /v1/vpcs", "name", each) for each in ("vpc", "stored-vpc", "network")),
+    ]:
+        request = own_request(hosting, route) | {name: hosting.foreign[kind]}
+        assert (await send(hosting.ada, ROUTES[route], request)).code == "", (route, kind)
 
 
-async def test_console_of_another_customer_is_refused_in_the_handshake(tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        with pytest.raises(aiohttp.WSServerHandshakeError) as caught:
-            await hosting.ada.connect(f"/v1/vms/{hosting.foreign['vm-id']}/console")
-        assert caught.value.status == 404
+async def test_idempotency_key_of_another_customer_does_not_repeat_its_answer(hosting: Hosting) -> None:
+    request = ("POST", "/v1/vms/beta-vm/stop", {}, {"Idempotency-Key": "the-same-key"})
+    assert [(await client.send(*request)).code for client in (hosting.bob, hosting.ada)] == ["", "vm-missing"]
 
 
-async def test_readers_change_nothing(tmp_path) -> None:
-    async with serve_hosting(tmp_path) as hosting:
-        reader = hosting.portal.tenant(hosting.acme, role="reader")
-        for route, kind in ROUTES.items():
-            if kind.acts() and ".self_service." in kind.__module__:
-                assert (await send(reader, kind, own_request(hosting, route))).code == "tenant-role-low", route
+async def test_console_of_another_customer_is_refused_in_the_handshake(hosting: Hosting) -> None:
+    with pytest.raises(aiohttp.WSServerHandshakeError) as caught:
+        await hosting.ada.connect(f"/v1/vms/{hosting.foreign['vm-id']}/console")
+    assert caught.value.status == 404
+
+
+async def test_readers_change_nothing(hosting: Hosting) -> None:
+    reader = hosting.portal.tenant(hosting.acme, role="reader")
+    for route, kind in ROUTES.items():
+        if kind.acts() and ".self_service." in kind.__module__:
+            assert (await send(reader, kind, own_request(hosting, route))).code == "tenant-role-low", route

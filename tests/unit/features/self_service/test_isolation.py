@@ -6,6 +6,7 @@ A new route, or a new field of one, fails here until it is in ``CASES`` or ``PLA
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -232,3 +233,9 @@ async def test_readers_change_nothing(hosting: Hosting) -> None:
     for route, kind in ROUTES.items():
         if kind.acts() and ".self_service." in kind.__module__:
             assert (await send(reader, kind, own_request(hosting, route))).code == "tenant-role-low", route
+
+
+def test_the_manual_has_every_route_about_vms() -> None:
+    manual = (Path(__file__).parents[4] / "docs/portal-api.md").read_text(encoding="utf-8")
+    own = {route for route, kind in ROUTES.items() if ".self_service." in kind.__module__}
+    assert set(re.findall(r"`([A-Z]+ /v1/[a-z{}/-]+)`", manual)) == own

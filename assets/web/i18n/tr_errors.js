@@ -168,6 +168,7 @@ export default {
   "the disk of the VM is larger than that of this plan, and cannot be made smaller": "sanal makinenin diski bu planınkinden büyük ve küçültülemez",
   "only your provider can use security groups": "güvenlik gruplarını yalnızca sağlayıcınız kullanabilir",
   "your provider offers no backups on request": "sağlayıcınız isteğe bağlı yedekleme sunmuyor",
+  "a network of this backup no longer exists, or is not offered to you; ask your provider": "bu yedekteki bir ağ artık yok veya size sunulmuyor; sağlayıcınıza başvurun",
   "you can have {limit} VPCs; delete one first": "en fazla {limit} VPC oluşturabilirsiniz; önce birini silin",
   "the VM is busy with another change; try again when that has ended": "sanal makinede başka bir işlem sürüyor; o bitince yeniden deneyin",
   "there is no room for this at the moment; choose a smaller size, or ask your provider": "şu anda bunun için yer yok; daha küçük bir boyut seçin ya da sağlayıcınıza başvurun",

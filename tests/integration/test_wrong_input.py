@@ -151,7 +151,8 @@ def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
             continue
         path = re.sub(r"\{\w+\}", "ghost", action.path)
         query = "?remote=192.0.2.1" if path.endswith("/firewall/test") else ""
-        status, problem, _ = server.request("socket", action.method, path + query)
+        body = {"vms": 1} if action.name == "SetCustomerQuota" else None
+        status, problem, _ = server.request("socket", action.method, path + query, body)
         assert (status, problem["family"]) == (404, "Missing"), path
 
 

@@ -232,7 +232,8 @@ def test_viewer_sees_all_pages_without_write_actions(open_page: Any) -> None:
 
 def test_panel_permissions_match_server(open_page: Any) -> None:
     page = open_page("#/machines")
-    pairs = [(role.value, kind.action.permission) for kind in REGISTRY.actions for role in Role]
+    roles = [role for role in Role if role is not Role.BILLING]  # only API tokens have it, and they cannot sign in
+    pairs = [(role.value, kind.action.permission) for kind in REGISTRY.actions for role in roles]
     answers = page.evaluate(
         """async (pairs) => {
           const { roleAllows } = await import("/permissions.js");

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from girginosvm.features.auth.sign_in_attempts import MAX_ATTEMPTS
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.customer.commands import CreateCustomer
 from girginosvm.features.tenant import second_factor_commands as factors
@@ -29,7 +30,8 @@ def record_tenants(log: LogRecorder) -> None:
             **own, session=session, checked=digest("sealed"), step=7, recovery_hashes=(digest("r1"), digest("r2"))
         )
     )
-    log.run(factors.CountTenantCode(**own))
+    for _ in range(MAX_ATTEMPTS):
+        log.run(factors.CountTenantCode(**own))
     proof = {"user": user, "secret_hash": digest("3"), "checked": digest("b")}
     log.expect_refusal("code-wrong", sessions.OpenTenantSession(**proof, code=factors.CheckedCode(step=7)))
     log.run(sessions.OpenTenantSession(**proof, code=factors.CheckedCode(step=8)))
@@ -40,4 +42,5 @@ def record_tenants(log: LogRecorder) -> None:
     log.run(RecordTenantChange(**own, role="reader", invitation_hash=digest("again")))
     log.run(RecordTenantChange(**own, locked=True))
     log.expect_refusal("tenant-locked", sessions.OpenTenantSession(**proof))
+    log.run(RecordTenantChange(**own, locked=False))
     log.run(RemoveTenant(**own))

@@ -21,6 +21,7 @@ def record_usage(log: LogRecorder) -> None:
         return
     customer = log.run(CreateCustomer(name="metered", email="ops@metered.example"))["id"]
     log.run(SetCustomerQuota(customer=customer, vms=1, disk_gb=2))
+    log.run(SetQuota(project=log.id("project", "metered"), vpcs=0))
     log.run(AddPlan(name="metered", vcpu=1, memory_mb=64, disk_gb=2))
     log.run(SetTrafficVolume(plan="metered", volume_gb=1, throttled_mbit_s=10))
     vm = create_vm(log.engine, "metered", project="metered", plan="metered", node=NODE)["vm"]

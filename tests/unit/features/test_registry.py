@@ -200,6 +200,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
         [
             "node",
             "storage",
+            "disk_expiry",
             "image",
             "schedule",
             "migration",
@@ -226,5 +227,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "restore_test",
             "storage_health",
             "alert",
+            "usage",
         ],
     ]

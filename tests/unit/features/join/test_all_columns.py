@@ -30,7 +30,7 @@ TABLES_LEFT_OUT = {
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},
-    "customers stay in the old cluster": {"vm_owner"},
+    "customers and their usage stay in the old cluster": {"vm_owner", "traffic"},
     "alerts stay in the old cluster": {"vm_crash"},
     "the count of resets begins again": {"guest_reset"},
     "a scan of the destination finds its backups again": {"vm_backup", "backup_run", "restore_test_status"},

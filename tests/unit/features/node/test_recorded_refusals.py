@@ -64,6 +64,7 @@ from girginosvm.features.storage.expiry import ExpireDisks
 from girginosvm.features.storage_health.commands import ReportStorageHealth
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.update.reports import ReportNodeUpdate
+from girginosvm.features.usage.commands import AdjustThrottle, ReportTraffic
 from girginosvm.features.vm.adopted_disks import ReportAdoptedVm
 from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from girginosvm.features.vm.tasks import ReportTask
@@ -122,6 +123,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "FailBackAutomatically": lambda: FailBackAutomatically(vm="v", node=NODE, epoch=0),
     "ReportFindings": lambda: ReportFindings(node=NODE),
     "ReportStorageHealth": lambda: ReportStorageHealth(node=NODE, parts=()),
+    "ReportTraffic": lambda: ReportTraffic(node=NODE, vms=()),
+    "AdjustThrottle": lambda: AdjustThrottle(vm="v", node=NODE),
     "ReportLostUplinks": lambda: ReportLostUplinks(node=NODE, bridges=()),
     "MoveAfterLostDevice": lambda: MoveAfterLostDevice(vm="v", node=NODE, generation=1),
     "MoveVmAway": lambda: MoveVmAway(vm="v", node=NODE),

@@ -119,6 +119,10 @@ def test_users_of_a_directory_get_the_highest_role_of_their_groups(node: Node) -
         ("ayşe@corp", "viewer"),
     ]
     assert send(node, "/v1/users", token=sessions[2]["token"])["code"] == "permission-missing"
+    admin_sees, viewer_sees = (
+        send(node, "/v1/events?filter=kind=provider.added", token=s["token"]) for s in sessions[1:]
+    )
+    assert (len(admin_sees["items"]) > 0, viewer_sees["items"]) == (True, [])
     assert log_in(node, "guest")["code"] == "role-missing"
     assert check(node, "corp", user="ada")["role"] == "admin"
 

@@ -153,6 +153,9 @@ def test_required_second_factor_is_set_up_at_the_sign_in_and_reset_by_an_adminis
     page.wait_for_selector(".app")
 
     admin.keyboard.press("Escape")
+    admin.set_viewport_size({"width": 390, "height": 900})
+    admin.get_by_role("button", name="Reset the second factor").scroll_into_view_if_needed()
+    assert check(admin, "users-390") == []
     press(admin, "Reset the second factor of new@example.org")
     submit(admin)
     expect(admin.get_by_role("button", name="Reset the second factor")).to_have_count(0)

@@ -41,6 +41,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "offer list": ("kind", "name", "customer"),
     "rdns list": ("address", "name", "vm", "project"),
     "arpguard status": ("bridge", "ip", "macs", "blocked"),
+    "auth provider list": ("name", "kind", "server", "users", "map"),
     "ipam history": ("address", "vm", "project", "since", "until", "network", "mac", "external_id", "vm_id"),
     "ipam reservations": ("address", "network", "mac", "note", "since"),
     "storage pool list": ("name", "kind", "path", "capacity_bytes", "free_bytes", "reserved_bytes", "problem", "id"),
@@ -90,5 +91,5 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "ha flaps": ("vm", "node", "failovers", "held_until", "resets", "resets_held_until"),
     "ha probes": ("vm", "node", "probe", "state", "watchdog", "resets", "reset_at", "held_until"),
     "drbd status": ("vm", "node", "role", "disk", "connection", "synced_percent", "changed_bytes", "problem"),
-    "user list": ("email", "role", "disabled", "must_change_password", "sessions", "created_at", "id"),
+    "user list": ("email", "role", "disabled", "must_change_password", "second_factor", "sessions", "created_at", "id"),
 }

@@ -65,7 +65,7 @@ DROP TABLE token_before;
         4,
         """
 CREATE TABLE sign_in_settings (one INTEGER PRIMARY KEY CHECK (one = 1), session_ms INTEGER NOT NULL) STRICT;
-CREATE TABLE second_factor_role (role TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE second_factor_role (role TEXT PRIMARY KEY, one INTEGER NOT NULL DEFAULT 1) STRICT, WITHOUT ROWID;
 CREATE TABLE second_factor (
   user TEXT PRIMARY KEY, id TEXT NOT NULL, sealed_secret TEXT NOT NULL, confirmed INTEGER NOT NULL DEFAULT 0,
   last_step INTEGER NOT NULL DEFAULT 0, failures INTEGER NOT NULL DEFAULT 0, failed_at_ms INTEGER NOT NULL DEFAULT 0

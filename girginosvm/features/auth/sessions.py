@@ -259,7 +259,9 @@ class CloseSession(Command, frozen=True, kw_only=True):
     response=responses.Session,
     public=True,
     positionals=("email",),
-    examples=("girginosvm auth login ada@example.org --url https://center.example.org:1997",),
+    examples=(
+        "girginosvm auth login ada@example.org --password-file password.txt --url https://center.example.org:1997",
+    ),
 )
 class Login(AgentRequest, frozen=True, kw_only=True):
     """Creates a session, by default of eight hours. Send its token in the `Authorization` header of all further

@@ -53,6 +53,8 @@ def _load(db: Database) -> SignInSettings:
 class ShowSignInSettings(Query, frozen=True, kw_only=True):
     """`auth set` changes them."""
 
+    etag_rows = (("sign_in_settings", "one"), ("second_factor_role", "one"))
+
     def fetch(self, reader: Reader) -> SignInSettings:
         return _load(reader)
 

@@ -31,7 +31,7 @@ COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "w
     "(SELECT group_concat(n.name, ' ') FROM node n WHERE n.id IN (node, actor_name)))",
 }
 # Permissions needed in addition to `event.read`, by the resource and by the kind of the event.
-_RESOURCE_PERMISSIONS: Final = {"user": "user.read", "token": "token.read"}
+_RESOURCE_PERMISSIONS: Final = {"user": "user.read", "token": "token.read", "provider": "provider.read"}
 _KIND_PERMISSIONS: Final = {
     "membership.token-created": "membership.token",
     "membership.token-revoked": "membership.token",

@@ -94,6 +94,7 @@ def _require_revision(provider: Provider, revision: int) -> None:
     audit="remove identity provider {provider}",
     response=dict[str, str],
     destructive=True,
+    preview_path="/v1/identity-providers/{provider}",
     levels=(3,),
 )
 class RemoveIdentityProvider(Command, frozen=True, kw_only=True):

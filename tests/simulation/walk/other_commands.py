@@ -16,6 +16,7 @@ SENT_BY_NODES = {
 
 # By the reason. A name in lower case stands for all commands of that feature.
 LEFT_OUT = {
+    "identity providers concern no VM": {"identity_provider"},
     "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},
     "keys, votes and releases of the cluster concern no VM": {
         *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),

@@ -141,6 +141,7 @@ class RemoveSecondFactor(Command, frozen=True, kw_only=True):
     response=UserResult,
     levels=(3,),
     destructive=True,
+    preview_path="/v1/users/{user}/totp",
     examples=("girginosvm user totp reset ada@example.org",),
 )
 class ResetSecondFactor(Command, frozen=True, kw_only=True):

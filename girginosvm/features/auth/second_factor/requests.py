@@ -51,6 +51,7 @@ class SecondFactorState(msgspec.Struct, frozen=True, kw_only=True):
 class ShowSecondFactor(Query, frozen=True, kw_only=True):
     """The secret and the recovery codes are never shown again."""
 
+    etag_rows = (("second_factor", "user"), ("recovery_code", "user"))
     user: UserRef
 
     def fetch(self, reader: Reader) -> SecondFactorState:

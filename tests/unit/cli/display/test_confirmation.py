@@ -178,6 +178,8 @@ def test_every_destructive_command_has_preview(
         "/v1/backup-destinations/x",
         "/v1/backup-keys/x",
         "/v1/alert-channels/x",
+        "/v1/identity-providers/x",
+        "/v1/users/x/totp",
         "/v1/backups/x",
         "/v1/vm-backups/x",
         "/v1/vm-backups/x/restore",

@@ -1,0 +1,81 @@
+"""What the routes of tenants do with ordinary and with wrong input. ``tests/integration`` has the whole way of a VM."""
+
+from __future__ import annotations
+
+from girginosvm.daemon.tenants.call import Call
+from girginosvm.features.customer.project_commands import CreateProject
+from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.metrics.requests import LoadHistory
+from tests.support.self_service import Hosting
+
+ORDER = {"name": "new", "plan": "acme-plan", "image": "acme-image"}
+
+
+async def names_of_vms(hosting: Hosting, query: str) -> list[str]:
+    return [vm["name"] for vm in (await hosting.get(f"/v1/vms?{query}"))["items"]]
+
+
+async def test_vms_are_found_by_a_part_of_the_name_or_address(hosting: Hosting) -> None:
+    hosting.add_vm("mail")
+    assert await names_of_vms(hosting, "search=%20MAİL") == ["mail"]
+    assert await names_of_vms(hosting, f"search={hosting.own['address']}") == ["acme-vm"]
+    assert await names_of_vms(hosting, "search=%25") == []
+    assert await names_of_vms(hosting, f"cursor={(await hosting.get('/v1/vms?limit=1'))['next']}") == ["mail"]
+
+
+async def test_name_is_ambiguous_only_within_the_customer(hosting: Hosting) -> None:
+    hosting.add_vm("acme-vm", "beta")
+    assert (await hosting.get("/v1/vms/ACME-VM"))["id"] == hosting.vm
+    hosting.run(CreateProject(name="staging", customer=hosting.acme))
+    hosting.add_vm("acme-vm", "staging")
+    assert (await hosting.ada.send("POST", "/v1/vms/acme-vm/stop", {})).code == "vm-ambiguous"
+    assert (await hosting.get(f"/v1/vms/{hosting.vm}"))["project"] == "acme"
+
+
+async def test_wrong_input_is_refused_with_its_field(hosting: Hosting) -> None:
+    for path, body, pointer in [
+        ("/v1/vms", ORDER | {"name": "acme-vm"}, "/name"),
+        ("/v1/vms", ORDER | {"ssh_keys": "-----BEGIN OPENSSH PRIVATE KEY-----"}, "/ssh_keys"),
+        ("/v1/vms", ORDER | {"node": "secret"}, "/node"),
+        ("/v1/vms", ORDER | {"image": "acme-iso"}, "/image"),
+        ("/v1/vms/acme-vm/rebuild", {"image": "acme-iso", "confirm": True}, "/image"),
+        ("/v1/vms/acme-vm/rescue", {"iso": "acme-image"}, "/iso"),
+        ("/v1/vms/acme-vm/ssh-keys", {"ssh_keys": " \n"}, "/ssh_keys"),
+        ("/v1/vms/acme-vm/snapshots", {"name": "acme-snapshot"}, "/name"),
+        ("/v1/vpcs", {"name": "acme-vpc", "cidr": "10.0.0.0/24"}, "/name"),
+        ("/v1/vpcs", {"name": "a" * 55, "cidr": "10.0.0.0/24"}, "/name"),
+        *(("/v1/vpcs", {"name": "a", "cidr": cidr}, "/cidr") for cidr in ("10.0.0.0/8", "192.0.2.0/24", "10.0.0.1/24")),
+    ]:
+        answer = await hosting.ada.send("POST", path, body)
+        assert [error["pointer"] for error in answer.json.get("errors", ())] == [pointer], (body, answer.text)
+
+
+async def test_rescue_system_is_inserted_and_ejected(hosting: Hosting) -> None:
+    for iso in ("acme-iso", ""):
+        assert (await hosting.ada.send("POST", "/v1/vms/acme-vm/rescue", {"iso": iso})).status == 202
+        if hosting.engine.rows("SELECT 1 FROM vm_task"):
+            hosting.finish_task(hosting.vm)
+        assert (await hosting.get("/v1/vms/acme-vm"))["iso"] == iso
+
+
+async def test_deletion_can_be_repeated_and_followed_after_the_vm_is_gone(hosting: Hosting) -> None:
+    request = ("DELETE", "/v1/vms/acme-vm", {}, {"Idempotency-Key": "delete-once"})
+    accepted = (await hosting.ada.send(*request)).json
+    hosting.report(hosting.vm, "gone")
+    assert await names_of_vms(hosting, "") == []
+    assert (await hosting.ada.send(*request)).json == accepted
+    assert (await hosting.get(f"/v1/operations/{accepted['operation']}"))["state"] == "done"
+    assert [backup["vm_exists"] for backup in (await hosting.get("/v1/backups"))["items"]] == [False]
+
+
+async def test_graphs_begin_when_the_vm_has_come_to_the_customer(hosting: Hosting, monkeypatch) -> None:
+    now_s = hosting.engine.now_ms // 1000
+    loads = {name: [1.0] * 3 for name in LoadHistory.__struct_fields__}
+    history = LoadHistory(**loads | {"step_s": 60, "times": [now_s - 120, now_s - 60, now_s]})
+
+    async def ask_the_host(*_: object) -> LoadHistory:
+        return history
+
+    monkeypatch.setattr(Call, "ask", ask_the_host)
+    hosting.run(ChangeVm(vm=hosting.foreign["vm-id"], project="acme"))
+    assert (await hosting.get("/v1/vms/beta-vm/metrics"))["cpu_percent"] == [None, None, 1.0]

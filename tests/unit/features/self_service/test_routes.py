@@ -37,9 +37,6 @@ async def test_wrong_input_is_refused_with_its_field(hosting: Hosting) -> None:
         ("/v1/vms", ORDER | {"name": "acme-vm"}, "/name"),
         ("/v1/vms", ORDER | {"ssh_keys": "-----BEGIN OPENSSH PRIVATE KEY-----"}, "/ssh_keys"),
         ("/v1/vms", ORDER | {"node": "secret"}, "/node"),
-        ("/v1/vms", ORDER | {"image": "acme-iso"}, "/image"),
-        ("/v1/vms/acme-vm/rebuild", {"image": "acme-iso", "confirm": True}, "/image"),
-        ("/v1/vms/acme-vm/rescue", {"iso": "acme-image"}, "/iso"),
         ("/v1/vms/acme-vm/ssh-keys", {"ssh_keys": " \n"}, "/ssh_keys"),
         ("/v1/vms/acme-vm/snapshots", {"name": "acme-snapshot"}, "/name"),
         ("/v1/vpcs", {"name": "acme-vpc", "cidr": "10.0.0.0/24"}, "/name"),
@@ -48,6 +45,13 @@ async def test_wrong_input_is_refused_with_its_field(hosting: Hosting) -> None:
     ]:
         answer = await hosting.ada.send("POST", path, body)
         assert [error["pointer"] for error in answer.json.get("errors", ())] == [pointer], (body, answer.text)
+
+
+async def test_disk_image_and_iso_image_cannot_replace_each_other(hosting: Hosting) -> None:
+    hosting.add_vm("mail")
+    rebuild = await hosting.ada.send("POST", "/v1/vms/mail/rebuild", {"image": "acme-iso", "confirm": True})
+    rescue = await hosting.ada.send("POST", "/v1/vms/mail/rescue", {"iso": "acme-image"})
+    assert (rebuild.code, rescue.code) == ("disk-unsupported", "image-missing")
 
 
 async def test_rescue_system_is_inserted_and_ejected(hosting: Hosting) -> None:

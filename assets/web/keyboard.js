@@ -62,7 +62,7 @@ export function handleKey(event, page) {
       goPressedAt = Date.now();
     },
     "?": () => showKeyboardHelp(page),
-    c: () => page?.create && go(page.create),
+    c: () => (typeof page?.create === "string" ? go(page.create) : page?.create?.()), // a form, or a dialog
     Enter: () => !event.target.closest("a, button, summary, [role=grid], [role=tree]") && page?.table?.open(),
   };
   if (!actions[event.key]) return;

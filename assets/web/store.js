@@ -30,6 +30,11 @@ const LISTS = {
   decisions: ["/v1/ha/history", { sort: "-id", limit: String(NEWEST_ROWS) }],
   plans: ["/v1/plans", { sort: "vcpu" }, withIds((plan) => plan.name)],
   numa: ["/v1/numa-nodes", {}, withIds((numa) => `${numa.node} ${numa.numa_node}`)],
+  sites: ["/v1/dcim/sites"],
+  racks: ["/v1/dcim/racks"],
+  devices: ["/v1/dcim/devices"],
+  cables: ["/v1/dcim/cables"],
+  modules: ["/v1/modules", {}, withIds((module) => module.name)],
   backups: ["/v1/vm-backups", { sort: "-taken_at", limit: "1000" }],
   backupStatus: ["/v1/backup-status"],
   recoveryKeys: ["/v1/backup-keys", { sort: "-current" }],
@@ -45,7 +50,7 @@ const LISTS = {
 // These answer with one object. It becomes the row `cluster`.
 const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState"];
 // These answer with all their items, and take no query.
-const UNPAGED = ["numa"];
+const UNPAGED = ["numa", "modules"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
   vm: ["vms", "nodes", "pools", "replicas", "protections", "numa", "backups", "backupStatus", "restored"],
@@ -74,8 +79,14 @@ const LISTS_BY_TABLE = {
   member_vote: ["protections"],
   network_gap: ["failover", "protections"],
   liveness_policy: ["failover", "protections"],
-  member: ["nodes", "protections"],
+  member: ["nodes", "protections", "devices", "modules"],
   member_gone: ["nodes", "vms", "restored"],
+  site: ["sites", "racks", "devices"],
+  rack: ["sites", "racks", "devices"],
+  device: ["sites", "racks", "devices", "cables"],
+  cable: ["cables"],
+  module: ["modules"],
+  module_key: ["modules"],
   image: ["images"],
   network: ["networks"],
   network_problem: ["networks"],

@@ -231,6 +231,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_get("/v1/cpu-models/default", _default_cpu_model)
     application.router.add_get("/v1/cluster/restored", _never_restored)
     application.router.add_get("/v1/storage/health", _no_disks)
+    application.router.add_get("/v1/dcim/devices", _no_devices)
     application.router.add_get("/v1/schema", show_schema)
     application.router.add_get("/v1/events/stream", fake.stream)
     application.router.add_get("/v1/vms/{id}/serial", fake.serial)
@@ -297,6 +298,10 @@ async def _no_host_load(_: web.Request) -> web.Response:
 
 async def _never_restored(_: web.Request) -> web.Response:
     return web.json_response(msgspec.to_builtins(RestoreStatus(state="never-restored")))
+
+
+async def _no_devices(_: web.Request) -> web.Response:
+    return web.json_response({"items": [], "next": ""})
 
 
 async def _no_disks(_: web.Request) -> web.Response:

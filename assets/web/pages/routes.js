@@ -41,6 +41,11 @@ const reverseNames = lazyPage("customers/reverse_names.js", "reverseNamesPage");
 const modules = lazyPage("module/modules.js", "modulesPage");
 const projects = lazyPage("customers/projects.js", "projectsPage");
 const portal = lazyPage("customers/portal.js", "portalPage");
+const sites = lazyPage("racks/sites.js", "sitesPage");
+const site = lazyPage("racks/sites.js", "sitePage");
+const rack = lazyPage("racks/rack.js", "rackPage");
+const devices = lazyPage("racks/rack_lists.js", "devicesPage");
+const cables = lazyPage("racks/rack_lists.js", "cablesPage");
 const silences = lazyPage("alert/silences.js", "silencesPage");
 const rules = lazyPage("alert/rules.js", "rulesPage");
 const channels = lazyPage("alert/channels.js", "channelsPage");
@@ -63,6 +68,8 @@ const BACKUP_PAGES = {
 const ALERT_PAGES = { silences, rules, channels };
 const SETTINGS_PAGES = { modules, "sign-in": signInSettings };
 
+const RACK_PAGES = { site, devices, cables };
+
 // By the first part of the address; each takes the rest of it.
 const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal };
 const ROUTES = {
@@ -74,6 +81,7 @@ const ROUTES = {
     if (form === "install") return install();
     return ["join", "witness"].includes(form) ? join(form === "witness") : cluster();
   },
+  racks: ([id, part]) => (Object.hasOwn(RACK_PAGES, id) ? RACK_PAGES[id](part) : id ? rack(id, part) : sites()),
   network(rest) {
     if (rest[0] === "groups") return rest[1] ? securityGroup(rest[1]) : securityGroups();
     return rest[0] === "history" ? addressHistory() : networks(rest);

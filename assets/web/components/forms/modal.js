@@ -32,6 +32,7 @@ export function errorBox() {
     show(problem) {
       text.textContent = problem.hint ? problem.message.replace(/[^.?]$/, "$&.") : problem.message;
       hint.replaceChildren(...(problem.hint ? [" ", ...hintContent(problem.hint)] : []));
+      box.dataset.code = problem.code;
       box.hidden = false;
     },
     clear() {

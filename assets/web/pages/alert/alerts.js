@@ -29,6 +29,7 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "disk") return to("storage", "health", node || object.split("/")[0]);
   if (resource === "customer") return to("customers", object);
   if (resource === "project") return to("customers", "projects");
+  if (resource === "rack") return to("racks", object);
   if (resource === "update") return to("updates");
   if (resource === "channel") return to("alerts", "channels");
   // A witness has no page of its own.

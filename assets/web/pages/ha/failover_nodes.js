@@ -1,62 +1,22 @@
 // What the failure of a node or of a failure domain would do: the drill of one of them, and a list of all.
 import { h, shape } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
-import { isProtectionStale, restartText } from "../../failover_state.js";
+import { isProtectionStale } from "../../failover_state.js";
 import { get } from "../../http.js";
-import { number, t, translateMessage } from "../../i18n.js";
-import { to } from "../../router.js";
+import { t } from "../../i18n.js";
 import { watch } from "../../store.js";
 import { failoverTab } from "./failover_header.js";
 import { outageAddress, outageKind, outageName, outages, outageText } from "./outages.js";
-
-const MAX_NAMES = 12;
-const OUTCOME_KINDS = { "stays-off": "fault", hangs: "fault", restarts: "ok", "loses-standby": "attn" };
-
-function outcomeText(vm) {
-  if (vm.outcome === "restarts") return restartText(vm);
-  const texts = vm.messages.map(translateMessage);
-  return t(`outcome.${vm.outcome}`, { reasons: texts.includes(null) ? vm.detail : texts.join("; ") });
-}
-
-/** VMs with the same outcome. */
-function outcomeLine([text, vms]) {
-  const count = t(vms.length === 1 ? "vms.one" : "vms.n", { n: number(vms.length) });
-  const links = vms.map((vm) => h("a", { class: "link", href: to("machines", vm.id) }, vm.vm));
-  const names = (items) => h("div", { class: "names" }, items);
-  const others = links.slice(MAX_NAMES);
-  return h(
-    "li",
-    {},
-    shape(OUTCOME_KINDS[vms[0].outcome]),
-    h(
-      "div",
-      {},
-      h("p", {}, h("b", { class: "strong" }, count), ` · ${text}`),
-      names(links.slice(0, MAX_NAMES)),
-      others.length > 0 &&
-        h("details", {}, h("summary", {}, t("failover.more", { n: number(others.length) })), names(others)),
-    ),
-  );
-}
-
-function quorumLine({ quorum, spare_vote: hasSpare }) {
-  const [kind, text] = !quorum
-    ? ["fault", t("drill.no-quorum")]
-    : hasSpare
-      ? ["ok", t("drill.quorum")]
-      : ["attn", t("drill.last-vote")];
-  return h("li", {}, shape(kind), h("p", {}, text));
-}
+import { outcomeLines, outcomeNote } from "./outcomes.js";
 
 function drillSection(drill) {
-  const running = drill.outcomes.filter((vm) => vm.outcome !== "stopped");
   return h(
     "section",
     { class: "section outcomes" },
     h("div", { class: "section-head" }, h("h2", {}, t("failover.if", { node: outageName(drill) }))),
     drill.kind === "domain" && h("p", { class: "muted small" }, t("drill.nodes", { names: drill.nodes.join(", ") })),
-    h("ul", { class: "attention-list" }, quorumLine(drill), [...Map.groupBy(running, outcomeText)].map(outcomeLine)),
-    h("p", { class: "muted small pad" }, t(running.length ? "failover.times" : "failover.no-vms")),
+    h("ul", { class: "attention-list" }, outcomeLines(drill)),
+    h("p", { class: "muted small pad" }, outcomeNote(drill)),
   );
 }
 

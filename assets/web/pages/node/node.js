@@ -97,6 +97,7 @@ export function nodePage(name) {
     watch("nodes", draw),
     watch("vms", draw),
     watch("numa", draw),
+    watch("devices", draw),
     watch("replicas", draw),
     watch("failover", draw),
     watchStream((type) => type === "connection" && draw()),
@@ -325,6 +326,14 @@ function membershipSection(node) {
 
 const isUnheard = (node) => node.state === "silent" || ["away", "unknown"].includes(nodeState(node));
 
+/** A link to the node's place in its rack; nothing while that is not known. */
+function rackLink(node) {
+  const device = [...rowsOf("devices").values()].find((candidate) => candidate.node === node.name);
+  if (!device) return loadState("devices").loaded && h("a", { class: "muted", href: to("racks") }, t("node.no-rack"));
+  const place = `${device.site}/${device.rack}${device.unit ? ` · U${device.unit}` : ""}`;
+  return h("a", { class: "link", href: to("racks", device.rack_id, device.id) }, place);
+}
+
 function factsSection(node) {
   return h(
     "section",
@@ -333,6 +342,7 @@ function factsSection(node) {
     h(
       "dl",
       { class: "facts pad" },
+      fact(t("fact.rack"), rackLink(node)),
       fact(t("fact.domain"), node.domain || h("span", { class: "muted" }, t("domain.none"))),
       fact(t("col.address"), (node.addresses ?? []).join(", ")),
       node.replication_address && fact(t("fact.replication-address"), node.replication_address),

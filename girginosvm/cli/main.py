@@ -92,13 +92,12 @@ class CommandLine:
         if subcommands := commands.subcommands(self._commands, words):
             self._list_commands(subcommands)
             return 0 if wants_help else 2
-        from girginosvm import __version__
         from girginosvm.cli.parsing import suggestions  # for mistakes only
 
         prog = self._console.prog
         names = [str(command["name"]) for command in self._commands]
         resource = words[0] if commands.subcommands(self._commands, words[:1]) else "--help"
-        if error := suggestions.not_possible(names, words, prog, __version__):
+        if error := suggestions.not_possible(names, words, prog):
             raise error
         suggestion = suggestions.suggest_command(names, words)
         hint = f"did you mean '{prog} {suggestion}'?" if suggestion else f"to list the commands: {prog} {resource}"

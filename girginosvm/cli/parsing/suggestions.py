@@ -12,17 +12,6 @@ from girginosvm.cli.commands import CliCommand
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import CliError, usage_error
 
-# Commands of the manual that this release does not have, spelled as in the manual.
-_PLANNED_COMMANDS: Final = (
-    "module list",
-    "module enable",
-    "module disable",
-    "module license",
-    "module audit",
-    "dcim site list",
-    "dcim rack add",
-    "quota set",
-)
 # What this release cannot do, how users of other platforms ask for it, and what is possible instead.
 _NOT_POSSIBLE: Final[tuple[tuple[str, tuple[str, ...], str], ...]] = (
     ("pausing a VM", ("pause", "resume", "hibernate"), "shut it down: {prog} vm stop VM"),
@@ -107,22 +96,18 @@ _OPTION_ALIASES: Final = {
 _FILTER_COLUMNS: Final = frozenset({"state", "node", "name", "status", "image", "network", "kind"})
 
 
-def not_possible(names: Sequence[str], words: Sequence[str], prog: str, release: str) -> CliError | None:
-    """Return the error for a command that is planned, or known from other platforms, but not possible in this release.
+def not_possible(names: Sequence[str], words: Sequence[str], prog: str) -> CliError | None:
+    """Return the error for a command that is known from other platforms, but not possible in this release.
 
     ``names`` are the commands of this release.
     """
     if not words or _has_subcommands(names, words):
         return None
     resource = _find_resource(names, words[0])
-    planned = next((name for name in _PLANNED_COMMANDS if _starts_with(words, name.split())), "")
-    planned = planned or next((name for name in _PLANNED_COMMANDS if _starts_with(name.split(), words)), "")
-    verb = words[1:] if resource in ("vm", "node") else [] if planned or resource else words
+    verb = words[1:] if resource in ("vm", "node") else [] if resource else words
     for reason, verbs, hint in _NOT_POSSIBLE:
         if any(_starts_with(verb, other.split()) for other in verbs):
             return usage_error(f"not possible yet: {reason}", hint.format(prog=prog))
-    if planned:
-        return usage_error(f"not possible yet: release {release} has no {planned!r}", f"{prog} --help")
     return None
 
 

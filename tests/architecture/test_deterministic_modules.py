@@ -42,6 +42,7 @@ SINGLE_NODE_FILES = (
     "monitor.py",
     "oidc.py",
     "open_backups.py",
+    "periods.py",
     "quorum_watch.py",
     "readiness.py",
     "reconciler.py",

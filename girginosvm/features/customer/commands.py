@@ -29,8 +29,10 @@ def _require_free_name(tx: Tx, name: str) -> None:
 
 
 def _require_free_external_id(tx: Tx, external_id: str) -> None:
-    sql = "SELECT name FROM customer WHERE external_id = ? AND external_id <> '' ORDER BY id"
-    if other := tx.value(sql, (external_id,)):
+    other = tx.value(
+        "SELECT name FROM customer WHERE external_id = ? AND external_id <> '' ORDER BY id", (external_id,)
+    )
+    if other:
         detail = phrase("customer {name} already has the external ID {id}", name=other, id=external_id)
         raise Conflict("external-id-taken", detail)
 

@@ -31,7 +31,7 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
     snapshots: Annotated[int, field("Number of snapshots.", ge=0, le=10**8)] | None = None
     backups: Annotated[int, field("Number of backups, without those of policies.", ge=0, le=10**8)] | None = None
     vpcs: Annotated[int, field("Number of VPCs.", ge=0, le=10**7)] | None = None
-    unlimited: Annotated[tuple[_Removable, ...], field("Remove these limits.", separated=True, max_length=9)] = ()
+    unlimited: Annotated[tuple[_Removable, ...], field("A limit to remove.", max_length=9)] = ()
 
     def _new_limits(self) -> dict[Resource, int]:
         limits: dict[Resource, int | None] = {
@@ -84,7 +84,7 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
     examples=(
         "girginosvm quota set --customer acme --vcpu 64 --memory 256GiB --disk 4TiB",
         "girginosvm quota set --project acme-test --vms 5 --addresses 0",
-        "girginosvm quota set --customer acme --unlimited vcpu,memory",
+        "girginosvm quota set --customer acme --unlimited vcpu --unlimited memory",
     ),
 )
 class SetQuota(_QuotaChange, frozen=True, kw_only=True):

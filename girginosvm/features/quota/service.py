@@ -19,7 +19,7 @@ from girginosvm.state.tx import Tx
 # Commands with these permissions repair or protect what exists, so no quota may stand in their way.
 _NEVER_REFUSED: Final = frozenset({"cluster", "ha", "membership", "node", "operation", "restore", "vm.migrate"})
 _ADD_USE: Final = """INSERT INTO quota (customer, project, resource, used) VALUES (?, ?, ?, ?)
-  ON CONFLICT DO UPDATE SET used = used + excluded.used RETURNING used, maximum"""
+  ON CONFLICT DO UPDATE SET used = used + excluded.used"""
 
 
 class QuotaLine(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,7 +64,10 @@ def change_use(tx: Tx, command: Command, changes: Mapping[tuple[Owner, Resource]
     """
     for (owner, resource), added in sorted(changes.items(), key=_in_order_of_checks):
         if added:
-            used, limit = tx.all(_ADD_USE, (*owner, resource, added))[0].values()
+            key = (*owner, resource)
+            tx.execute(_ADD_USE, (*key, added))
+            (row,) = tx.all("SELECT used, maximum FROM quota WHERE customer = ? AND project = ? AND resource = ?", key)
+            used, limit = row["used"], row["maximum"]
             if added > 0 and limit is not None and used > limit and is_held_by_quotas(type(command)):
                 raise _exceeded(tx, owner, to_line(resource, used - added, limit), added)
 

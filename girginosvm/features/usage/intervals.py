@@ -17,13 +17,17 @@ from girginosvm.state.tx import Tx
 OPEN_MS: Final = 253_402_300_800_000  # the end of an interval that has not ended
 DAY_MS: Final = 86_400_000
 RETENTION_MS: Final = 400 * DAY_MS
-_OPEN_OF_CHANGED: Final = f"""SELECT i.* FROM usage_change c
-  CROSS JOIN usage_interval i ON i.object = c.object AND i.until_ms = {OPEN_MS} ORDER BY c.kind, c.object"""
 
 
 def record_changes(tx: Tx, command: Command) -> None:
     """Bring the intervals and the quotas up to date with what a command has changed. Raises ``quota-exceeded``."""
-    before, after = {use.object: use for use in tx.load(Use, _OPEN_OF_CHANGED)}, use_of_changed(tx)
+    open_intervals = tx.load(
+        Use,
+        "SELECT i.* FROM usage_change c CROSS JOIN usage_interval i ON i.object = c.object AND i.until_ms = ? "
+        "ORDER BY c.kind, c.object",
+        (OPEN_MS,),
+    )
+    before, after = {use.object: use for use in open_intervals}, use_of_changed(tx)
     tx.execute("DELETE FROM usage_change WHERE true")
     ended = [use for use in before.values() if use != after.get(use.object)]
     begun = [use for use in after.values() if use != before.get(use.object)]

@@ -59,7 +59,8 @@ def test_suspended_vm_stays_off_under_a_schedule_a_revert_a_move_and_a_restore()
         await step(run, "SuspendVm", vm="web")
         assert await run.do("AddSchedule", vm="web", action="start", cron="* * * * *") == ""
         await run.do("wait", seconds=90)
-        assert [each.result for each in run.cluster.list("ListSchedules", vm=run.find_vm("web").id)] == ["refused"]
+        (schedule,) = run.cluster.list("ListSchedules", vm=run.find_vm("web").id)
+        assert schedule.last_result == "refused"
         for command, fields in (
             ("RevertSnapshot", {"vm": "web", "snapshot": "first"}),
             ("DeleteSnapshot", {"vm": "web", "snapshot": "first"}),

@@ -26,6 +26,7 @@ from tests.benchmarks import (
     load_metrics,
     migration,
     placement,
+    portal,
     raft_cluster,
     replicated_disk,
     result_table,
@@ -55,6 +56,7 @@ BENCHMARKS = {
     "crowd": "a database with 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
+    "portal": "the list of one customer among 1,000; operators while the tenant portal is overloaded",
     "boot": "boot time of a real VM",
     "login": "from vm create to the login prompt, beside virt-install",
     "snapshot": "snapshots and the console of a real VM",
@@ -95,6 +97,8 @@ def main() -> int:
             cluster_load.measure(folder / "fleet")
         if "metrics" in selected:
             load_metrics.measure(folder / "metrics")
+        if "portal" in selected:
+            portal.measure(folder / "portal")
         if {"start", "lists", "crowd"} & set(selected):
             measure_on_node(folder / "node", selected)
         for name, module in (

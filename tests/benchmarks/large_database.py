@@ -20,11 +20,19 @@ from tests.benchmarks.result_table import print_row
 from tests.support.node_processes import Node, UnixConnection
 
 VM_COUNT = 100_000
-_VM_ID_COLUMNS = {"vm": "id", "vm_disk": "vm", "vm_nic": "vm", "vm_found": "vm"}
+_VM_ID_COLUMNS = {
+    "vm": "id",
+    "vm_disk": "vm",
+    "vm_nic": "vm",
+    "vm_found": "vm",
+    "usage_interval": "object",
+    "operation": "subject_id",
+}
+_COPY_ID = "printf('%08x-0000-4000-8000-%012x', k, k)"
 # SQL expressions for columns that differ in each copy.
 _COPY_EXPRESSIONS = {
-    "id": "printf('%08x-0000-4000-8000-%012x', k, k)",
-    "vm": "printf('%08x-0000-4000-8000-%012x', k, k)",
+    **dict.fromkeys(_VM_ID_COLUMNS.values(), _COPY_ID),
+    "generation": "1",
     "name": "'crowd' || k",
     "created_index": "created_index + k",
     "path": "path || k",
@@ -36,8 +44,12 @@ _COPY_EXPRESSIONS = {
 }
 
 
-def copy_vm_rows(node: Node) -> None:
-    """Copy the rows of the first VM `VM_COUNT` times. The raft process must not run meanwhile."""
+def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions: str) -> None:
+    """Copy the rows of the first VM, once for each number `k`. The raft process must not run meanwhile.
+
+    `expressions` are SQL for further columns that differ.
+    """
+    expressions |= _COPY_EXPRESSIONS
     db = sqlite.open_writer(node.root / "var/lib/girginosvm/db/state.db")
     try:
         template_id = str(sqlite.fetch_all(db, "SELECT id FROM vm ORDER BY created_index, id LIMIT 1")[0]["id"])
@@ -46,14 +58,14 @@ def copy_vm_rows(node: Node) -> None:
                 columns = [
                     row["name"] for row in sqlite.fetch_all(db, f"SELECT name FROM pragma_table_info('{table}')")
                 ]
-                values = ", ".join(
-                    _COPY_EXPRESSIONS.get(column, column) if column != "generation" else "1" for column in columns
-                )
+                values = ", ".join(expressions.get(column, column) for column in columns)
                 db.execute(
-                    f"WITH RECURSIVE c(k) AS (SELECT 1 UNION ALL SELECT k + 1 FROM c WHERE k < {VM_COUNT}) "
+                    f"WITH RECURSIVE c(k) AS (SELECT {first} UNION ALL SELECT k + 1 FROM c WHERE k < {last}) "
                     f"INSERT INTO {table} SELECT {values} FROM {table}, c WHERE {key} = ?",
                     (template_id,),
                 )
+            # Otherwise the next command would complete these rows, for all copies at once.
+            db.execute("DELETE FROM usage_change; UPDATE vm_owner SET since_index = 1 WHERE since_index = 0")
         db.execute("pragma wal_checkpoint(truncate)").fetchall()
     finally:
         db.close()

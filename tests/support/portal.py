@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import json
 import os
+import socket
 import ssl
 import subprocess
 import sys
@@ -79,11 +80,20 @@ class PortalNode(Node):
         """Promote the node, enable the portal, and start its process as systemd would."""
         promote_center(self)
         self.call("POST", "/v1/portal/enable", {"public_url": self.url})
+        self.start_process()
+
+    def start_process(self) -> None:
+        """Start the process of a portal that is enabled, and wait until it serves."""
         self.wait_until((self.root / "run/girginosvm/portal/shared/config.json").exists, "the portal's configuration")
         arguments = ["portal", "--serve", "--root", str(self.root), "--child-of", str(os.getpid())]
         with open(self.root / "log", "ab") as log:
             self._portal = subprocess.Popen([sys.executable, "-m", "girginosvm", *arguments], cwd=REPO, stderr=log)
+        self.wait_until(self._is_listening, "the portal's port")
         wait_for_portal(self, "serving")
+
+    def _is_listening(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.portal_port)) == 0
 
     def send(self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None) -> PortalAnswer:
         """Send one request to the portal."""

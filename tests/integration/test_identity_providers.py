@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
+import re
 import ssl
 import subprocess
 import sys
 import tarfile
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +29,7 @@ from tests.support.identity_servers import (
     run_directory,
     run_oidc_provider,
 )
+from tests.support.node_cluster import join, run_nodes
 from tests.support.node_processes import REPO, Node
 from tests.support.ports import free_port
 
@@ -222,3 +225,21 @@ def test_required_second_factor_is_reset_by_root_and_no_secret_is_kept(node: Nod
     cli(node, "user", "totp", "reset", "max@corp", "--yes")
     assert log_in(node, "max")["must_enable_second_factor"]
     node.request("POST", "/v1/auth/settings", {"require_totp": ["none"]})
+
+
+@pytest.mark.soak
+def test_joined_node_asks_the_directory_and_a_code_works_on_one_node_only(directory: Directory, tmp_path: Path) -> None:
+    with run_nodes(tmp_path) as start:
+        first, second = start("n1"), start("n2")
+        first.ready().call("POST", PROVIDERS, directory.provider("corp"))
+        log_in(first, "ada")
+        shown = cli(first, "user", "totp", "enable", "--user", "ada@corp")
+        assert "data:image" not in shown
+        secret = re.findall(r"secret=(\w+)", shown)[0]
+        cli(first, "user", "totp", "confirm", "--user", "ada@corp", "--code", oathtool(secret, time.time() * 1000))
+        join(second.ready(), first, "n2")
+        second.wait_until(lambda: log_in(second, "ada").get("code") == "code-required", "the sign-in on n2")
+        code = oathtool(secret, (time.time() + 30) * 1000)
+        with ThreadPoolExecutor() as pool:
+            answers = pool.map(lambda node: log_in(node, "ada", code=code), (first, second))
+        assert sorted(answer.get("role") or answer["code"] for answer in answers) == ["admin", "code-wrong"]

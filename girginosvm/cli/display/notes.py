@@ -42,6 +42,11 @@ def result_notes(command: str, result: Any) -> list[str]:
             "The backup was restored and started, but no guest agent confirms that it has booted. Look at its screen: "
             f"girginosvm vm backup screenshot {result['backup']} > boot.png"
         ]
+    if command == "user totp enable":
+        return [
+            "Enter the secret in an authenticator app. The second factor is off until you confirm it: "
+            f"girginosvm user totp confirm --user {result['email']} --code CODE"
+        ]
     if command == "backup key rotate":
         return ["New backups use the new key. Keep the older one too. Now save the new one: girginosvm backup key show"]
     if command == "backup key show" and not result.get("confirmed"):

@@ -85,6 +85,8 @@ class Console:
                 self.print_message("No entries.")
         if invocation.is_table and invocation.command["name"] == "fw show":  # the table of all rules includes it
             value = {name: item for name, item in value.items() if name != "policy"}
+        if invocation.is_table and invocation.command["name"] == "user totp enable":  # a terminal shows no image
+            value = {name: item for name, item in value.items() if name != "qr_code"}
         form = invocation.options._format or "table"
         is_update = invocation.is_table and invocation.command["name"].startswith("update ") and "level" in value
         write(

@@ -9,7 +9,8 @@ let user = null;
 /** A text of the server as a sentence. Without a translation of `message` it is `english`. */
 export function serverText(message, english) {
   const text = translateMessage(message) ?? english;
-  return text.charAt(0).toLocaleUpperCase(language()) + text.slice(1);
+  const beginsWithName = Object.values(message?.values ?? {}).some((value) => text.startsWith(`${value} `));
+  return beginsWithName ? text : text.charAt(0).toLocaleUpperCase(language()) + text.slice(1);
 }
 
 /** An error: a message, a stable code, a hint, and `faults`: what is wrong with which field. */

@@ -135,7 +135,7 @@ class Portal:
 
     async def _append(self, data: bytes) -> bytes:
         result = self.engine.append(data)
-        self.harness.context.log_clock.record_timestamp(self.engine.now_ms)
+        self.harness.context.log_clock.record_timestamp(self.engine.reader.log_time_ms)
         return result
 
     async def _is_cut_off(self) -> bool:

@@ -1,5 +1,4 @@
 // What the customer uses of its quota, and whether a plan still fits into it.
-import { supportLine } from "../brand.js";
 import { bar, h } from "../components/dom.js";
 import { card, pageHead, sizeText } from "../components/parts.js";
 import { get } from "../http.js";
@@ -60,8 +59,14 @@ export function planOption(plan, quota, vm = null) {
   };
 }
 
+/** VPCs have a limit also where the quota has none. */
+async function loadQuota() {
+  const [quota, { limit }] = await Promise.all([get("/v1/quota"), get("/v1/vpcs")]);
+  return { items: quota.items.map((item) => (item.resource === "vpcs" ? { ...item, limit } : item)) };
+}
+
 export function quotaPage() {
   const draw = (quota) =>
-    card({ title: t("quota.title"), text: t("quota.say") }, h("ul", { class: "meters" }, quota.items.map(quotaMeter)), supportLine());
-  return [pageHead(t("place.quota")), live(() => get("/v1/quota"), draw)];
+    card({ title: t("quota.title"), text: t("quota.say") }, h("ul", { class: "meters" }, quota.items.map(quotaMeter)));
+  return [pageHead(t("place.quota")), live(loadQuota, draw)];
 }

@@ -10,6 +10,7 @@ from girginosvm.core.fields import Name, NameOrId
 from girginosvm.core.tenants import TenantRole
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.auth.sessions import Hash
+from girginosvm.features.auth.sign_in_settings import session_ms
 from girginosvm.features.auth.token_commands import Days
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.tenant import service
@@ -18,7 +19,6 @@ from girginosvm.features.tenant.records import TenantUser, find_link, find_user_
 from girginosvm.features.tenant.second_factor_commands import NO_CODE, EnteredCode, use_code
 from girginosvm.state.tx import Tx
 
-SESSION_DURATION_MS: Final = 8 * 3600 * 1000
 MAX_SESSIONS: Final = 20  # of one user; a further one ends the oldest
 MAX_TOKENS: Final = 20  # of one user
 _DAY_MS: Final = 24 * 3600 * 1000
@@ -54,7 +54,7 @@ def _create_session(tx: Tx, user: TenantUser, secret_hash: str) -> None:
         secret_hash=secret_hash,
         address=tx.actor.address,
         created_at_ms=tx.log_time_ms,
-        expires_at_ms=tx.log_time_ms + SESSION_DURATION_MS,
+        expires_at_ms=tx.log_time_ms + session_ms(tx),
     )
 
 

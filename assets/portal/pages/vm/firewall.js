@@ -17,6 +17,8 @@ const SERVICES = {
   rdp: { protocol: "tcp", ports: "3389" },
   ping: { protocol: "icmp", ports: "" },
 };
+// What the server has in place of an address.
+const REMOTE_WORDS = ["network", "provider"];
 
 const serviceOf = (rule) =>
   Object.keys(SERVICES).find((name) => SERVICES[name].protocol === rule.protocol && SERVICES[name].ports === rule.ports);
@@ -29,7 +31,8 @@ function ruleTitle(rule) {
 }
 
 function ruleRow(rule, key, menu = "") {
-  const remote = rule[remoteField(rule.direction)].replaceAll(",", ", ");
+  const remoteText = (text) => (REMOTE_WORDS.includes(text) ? t(`rule.remote.${text}`) : text);
+  const remote = rule[remoteField(rule.direction)].split(",").map(remoteText).join(", ");
   const where = t(`rule.${rule.direction}.${remote ? "some" : "all"}`, { remote });
   return row(key, ruleTitle(rule), [where, rule.comment], verdict(rule.action), menu);
 }
@@ -110,6 +113,7 @@ function directionCard(vm, firewall, direction) {
       { text: t("delete"), danger: true, action: () => removeDialog(vm, firewall, index) },
     ]);
   const editDefault = { text: t("edit"), action: () => defaultDialog(vm, firewall, direction) };
+  const hasRules = [...rules, ...firewall.provider_rules, ...firewall.later_provider_rules].some((rule) => rule.direction === direction);
   const add = mayChange(vm) && button([icon("plus"), t("rule.add")], () => ruleDialog(vm, firewall, direction));
   return card(
     { title: t(`firewall.${direction}`), text: indexes.length > 1 ? t("firewall.order") : "", buttons: add },
@@ -117,7 +121,7 @@ function directionCard(vm, firewall, direction) {
       ...indexes.map((index, n) => ruleRow(rules[index], direction, mayChange(vm) && menuOf(index, n))),
       row(
         `default-${direction}`,
-        t(indexes.length ? "firewall.others" : "rule.everything"),
+        t(hasRules ? "firewall.others" : "rule.everything"),
         [],
         verdict(firewall[`default_${direction}`]),
         mayChange(vm) && moreMenu(t(`firewall.${direction}`), [editDefault]),
@@ -126,15 +130,17 @@ function directionCard(vm, firewall, direction) {
   );
 }
 
+const providerCard = (title, text, rules) => rules.length > 0 && card({ title, text }, rows(rules.map((rule, n) => ruleRow(rule, n))));
+
 export const firewallTab = (id) => ({
   load: () => get(`${vmPath(id)}/firewall`),
   draw: (firewall, vm) => [
     firewall.state === "failed" && statusNote("fault", t("firewall.failed"), t("firewall.failed.say"), supportLine()),
     firewall.state === "pending" && statusNote("work", t("firewall.pending")),
-    firewall.provider_rules.length > 0 &&
-      card({ title: t("firewall.provider"), text: t("firewall.provider.say") }, rows(firewall.provider_rules.map((rule, n) => ruleRow(rule, n)))),
+    providerCard(t("firewall.provider"), t("firewall.provider.say"), firewall.provider_rules),
     directionCard(vm, firewall, "in"),
     directionCard(vm, firewall, "out"),
+    providerCard(t("firewall.later"), t("firewall.later.say"), firewall.later_provider_rules),
   ],
   isBusy: (firewall) => firewall.state === "pending",
 });

@@ -1,6 +1,7 @@
 // The first tab of a VM: how to reach it, its size, and its traffic in this month.
 import { h, icon } from "../../components/dom.js";
 import { card, copyable, facts, linkButton } from "../../components/parts.js";
+import { statusNote } from "../../components/status_note.js";
 import { get, vmPath } from "../../http.js";
 import { bytes, dateTime, language, mebibytes, number, t } from "../../i18n.js";
 import { mayChange } from "../../permissions.js";
@@ -36,20 +37,26 @@ function dayTable(days) {
   return h("details", {}, h("summary", {}, t("traffic.days")), h("table", { class: "figures" }, head, h("tbody", {}, days.map(line))));
 }
 
-function trafficCard({ received_bytes: received, sent_bytes: sent, included_bytes: included, days }) {
-  const usedText = included !== null && t("used-of", { used: bytes(received + sent), limit: bytes(included) });
+function trafficCard({ received_bytes: received, sent_bytes: sent, included_bytes: included, counted_bytes: counted, days }) {
+  const usedText = included !== null && t("used-of", { used: bytes(counted), limit: bytes(included) });
   return card(
     { title: t("traffic"), text: t("traffic.say") },
     facts([
       [t("series.received_bytes_s"), bytes(received)],
       [t("series.sent_bytes_s"), bytes(sent)],
-      [t("traffic.included"), usedText ? [usedText, usageBar(received + sent, included, usedText)] : t("quota.no-limit")],
+      [t("traffic.included"), usedText ? [usedText, usageBar(counted, included, usedText)] : t("quota.no-limit")],
     ]),
     days.length > 0 && dayTable(days),
   );
 }
 
+const throttledNote = (speed) =>
+  speed > 0 && statusNote("attn", t("traffic.throttled"), t("traffic.throttled.say", { n: number(speed) }));
+
 export const overviewTab = (id) => ({
   load: () => get(`${vmPath(id)}/traffic`),
-  draw: (traffic, vm) => h("div", { class: "columns" }, h("div", { class: "cards" }, addressesCard(vm), trafficCard(traffic)), detailsCard(vm)),
+  draw: (traffic, vm) => [
+    throttledNote(traffic.throttled_mbit_s),
+    h("div", { class: "columns" }, h("div", { class: "cards" }, addressesCard(vm), trafficCard(traffic)), detailsCard(vm)),
+  ],
 });

@@ -74,7 +74,7 @@ export function vmPage(id, wantedTab) {
   const body = h("div", { class: "cards" }, loading());
   const announcer = h("p", { class: "screen-reader-only", role: "status" });
   const back = h("a", { class: "back", href: to("vms") }, icon("left"), t("vms.all"));
-  const page = h("div", { class: `vm-page ${tabName}` }, back, top, error.element, noteBox, body, announcer);
+  const page = h("div", { class: "vm-page" }, back, top, error.element, noteBox, body, announcer);
   const showHead = redrawing(top, (vm) => head(vm, tabName));
   const showNotes = redrawing(noteBox, notes);
   const showTab = redrawing(body, ({ data, vm }) => tab.draw(data, vm));

@@ -8,6 +8,7 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.features.auth.second_factor import totp
+from girginosvm.features.auth.sign_in_settings import SetSignInSettings
 from girginosvm.features.customer.commands import ChangeCustomer
 from girginosvm.features.tenant.requests import AddTenant, ChangeTenant, CreateSignInLink
 from tests.support.node_records import create_vm
@@ -39,9 +40,12 @@ async def test_sign_in_sets_a_cookie_that_scripts_cannot_read_and_sign_out_ends_
     assert not await is_signed_in(browser)
 
 
-async def test_session_expires_after_eight_hours(portal):
+@pytest.mark.parametrize(("length", "minutes"), [("", 480), ("2h", 120)])
+async def test_session_expires_after_eight_hours_or_the_set_length(portal, length, minutes):
+    if length:
+        portal.engine.run(SetSignInSettings(session_length=length))
     browser = await signed_in(portal)
-    portal.engine.ahead_ms += 479 * MINUTE_MS
+    portal.engine.ahead_ms += (minutes - 1) * MINUTE_MS
     assert await is_signed_in(browser)
     portal.engine.ahead_ms += 2 * MINUTE_MS
     assert not await is_signed_in(browser)

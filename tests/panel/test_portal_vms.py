@@ -247,6 +247,46 @@ def test_firewall_keeps_the_order_of_rules_and_the_change_of_another_user(visits
     assert [rule["ports"] for rule in call(node, "GET", path)["policy"]["rules"]] == ["22"]
 
 
+def test_rules_of_the_provider_stand_around_the_own_and_name_no_group(visits: Visits, node: PortalNode) -> None:
+    vm = create_vm(node, customer := add_customer(node), "ruled")
+    no_mail = {"direction": "out", "action": "drop", "protocol": "tcp", "ports": "25"}
+    call(node, "POST", "/v1/security-groups", name="no-mail", rules=[no_mail])
+    call(node, "POST", "/v1/security-groups/no-mail/enforcement", only=[customer])
+    call(node, "POST", "/v1/security-groups", name="watched", rules=[{"source": "group:no-mail"}])
+    call(node, "POST", f"/v1/vms/{vm}/firewall", groups=["watched"], rules=[{"source": "network"}])
+    page = visits.enter(customer, f"vms/{vm}/firewall")
+    texts = ["TCP 25", "From the VM's own network", "All other connections", "From VMs that your provider has chosen"]
+    expect(page.locator(".card")).to_contain_text(texts)
+    assert not re.search("no-mail|watched", page.locator("main").inner_text())
+
+
+def test_overview_shows_the_traffic_that_counts_and_the_lower_speed(visits: Visits, node: PortalNode) -> None:
+    vm = create_vm(node, customer := add_customer(node), "loud")
+    page = visits.enter(customer)
+    # Nodes count traffic every 15 minutes, so the figures are put into the real answer.
+    gib = {"received_bytes": 5, "sent_bytes": 3, "counted_bytes": 3, "included_bytes": 2}
+    figures = {name: value * 2**30 for name, value in gib.items()} | {"throttled_mbit_s": 10}
+
+    def add_figures(route: Any) -> None:
+        answer = route.fetch().json()
+        assert figures.keys() <= answer.keys()
+        route.fulfill(json=answer | figures)
+
+    page.route("**/traffic", add_figures)
+    visit(page, f"vms/{vm}")
+    expect(page.locator(".card", has_text="Traffic")).to_contain_text("3 GiB of 2 GiB")
+    expect(page.locator("main .status-note")).to_contain_text("limited to 10 Mbit/s")
+
+
+def test_turkish_errors_and_events_keep_the_name_of_the_vm(visits: Visits, node: PortalNode) -> None:
+    create_vm(node, customer := add_customer(node, self_service=True), "izmir")
+    page = visits.enter(customer, "activity", PHONE)
+    expect(page.locator(".row-title").last).to_have_text("izmir sanal makinesi alma imajından oluşturuldu")
+    visit(page, "create")
+    send_form(page, name="izmir")
+    expect(page.locator(".field:has([name=name]) .err")).to_contain_text("sanal makineniz")
+
+
 def test_vm_joins_and_leaves_a_private_network_and_gets_a_reverse_name(visits: Visits, node: PortalNode) -> None:
     page, vm = open_vm(visits, node, "net", "network")
     press(page.locator(".rows > li").first, "Change…")
@@ -338,6 +378,8 @@ def test_every_page_is_accessible_and_shows_text_as_text(
         visit(page, address)
         name = address.replace(f"s/{vm}", "").replace("/", "-")
         expect(page.locator(drawn.get(name.removeprefix("vm-"), "main h1")).first).to_be_visible()
+        if name == "vm-console":
+            expect(page.frame_locator("iframe").get_by_role("alert")).to_be_visible()  # a fake host has no screen
         expect(page.locator(".form-error:visible")).to_have_count(0)
         faults += faults_of(page, name)
     visit(page, f"vms/{vm}/manage")

@@ -67,7 +67,7 @@ def sign_in_link(node: PortalNode, customer: str, **fields: str) -> str:
 class Visits:
     """Opens the portal in browsers of their own, and collects the errors of their scripts."""
 
-    def __init__(self, chromium: Browser, node: PortalNode) -> None:
+    def __init__(self, chromium: Browser, node: PortalNode | None) -> None:
         self._chromium, self._node = chromium, node
         self.contexts: list[BrowserContext] = []
         self.errors: list[str] = []
@@ -79,7 +79,7 @@ class Visits:
             ignore_https_errors=True,
             locale=locale,
             color_scheme=scheme,
-            has_touch=look == PHONE,
+            has_touch=width == PHONE[0],
             viewport={"width": width, "height": 844},
         )
         self.contexts.append(context)
@@ -102,8 +102,11 @@ class Visits:
 
 
 @contextlib.contextmanager
-def portal_visits(chromium: Browser, node: PortalNode) -> Iterator[Visits]:
-    """Errors of scripts, and violations of the content security policy, fail the test at the end of the block."""
+def portal_visits(chromium: Browser, node: PortalNode | None = None) -> Iterator[Visits]:
+    """Errors of scripts, and violations of the content security policy, fail the test at the end of the block.
+
+    Without ``node``, only whole URLs can be opened.
+    """
     visits = Visits(chromium, node)
     try:
         yield visits

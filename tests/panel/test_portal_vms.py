@@ -41,6 +41,9 @@ from tests.support.vm_pair import host_of
 pytestmark = pytest.mark.web
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada@laptop"
 PLANS = {"small": (1, 256, 1), "medium": (2, 512, 2), "large": (4, 1024, 4)}
+OTHER_LOOKS = [
+    pytest.param(look, marks=pytest.mark.soak) for look in ((1440, "dark", "tr-TR"), (390, "light", "en-US"))
+]
 TABS = ("console", "graphs", "network", "firewall", "snapshots", "backups", "manage", "activity")
 
 
@@ -229,8 +232,9 @@ def test_firewall_keeps_the_order_of_rules_and_the_change_of_another_user(visits
     expect(line(page, "Website")).to_contain_text("From anywhere")
     press(incoming, "Add rule…")
     page.get_by_label("Service").select_option("other")
-    send_form(page, ports="8080", source="my office")
-    expect(page.locator("dialog").get_by_role("alert")).to_contain_text("my office")
+    for wrong, ports in (("ports", "80800"), ("source", "8080")):
+        send_form(page, ports=ports, source="my office")
+        expect(page.locator("dialog [aria-invalid]")).to_have_attribute("name", wrong)
     confirm(page, "The firewall was changed.", source="203.0.113.7, 198.51.100.0/24")
     choose(line(page, "TCP 8080"), "Move up")
     dismiss(page, "The firewall was changed.")
@@ -365,7 +369,7 @@ def busy_customer(node: PortalNode) -> tuple[str, str]:
     return customer, vm
 
 
-@pytest.mark.parametrize("look", [DESKTOP, PHONE], ids=["desktop", "phone"])
+@pytest.mark.parametrize("look", [DESKTOP, PHONE, *OTHER_LOOKS], ids=lambda look: "-".join(map(str, look)))
 def test_every_page_is_accessible_and_shows_text_as_text(
     visits: Visits, node: PortalNode, busy_customer: tuple[str, str], look: Look
 ) -> None:
@@ -373,7 +377,7 @@ def test_every_page_is_accessible_and_shows_text_as_text(
     page, faults = visits.enter(customer, look=look), []
     drawn = {"graphs": ".graphs canvas", "console": "iframe", "snapshots": f"text={MARKUP}"}
     drawn["firewall"] = drawn["snapshots"]
-    places = ("vms", "create", "backups", "networks", "quota", "account/tokens", "nowhere")
+    places = ("vms", "create", "backups", "networks", "activity", "quota", "account/tokens", "nowhere")
     for address in (*places, *(f"vms/{vm}/{tab}" for tab in ("overview", *TABS))):
         visit(page, address)
         name = address.replace(f"s/{vm}", "").replace("/", "-")
@@ -382,6 +386,10 @@ def test_every_page_is_accessible_and_shows_text_as_text(
             expect(page.frame_locator("iframe").get_by_role("alert")).to_be_visible()  # a fake host has no screen
         expect(page.locator(".form-error:visible")).to_have_count(0)
         faults += faults_of(page, name)
+    visit(page, f"vms/{vm}/firewall")
+    page.locator(".card header .btn").first.click()
+    page.select_option("[name=service]", "other")
+    faults += faults_of(page, "rule")
     visit(page, f"vms/{vm}/manage")
     page.locator(".btn.danger").first.click()
     assert faults + faults_of(page, "rebuild") == []

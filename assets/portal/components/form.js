@@ -92,8 +92,9 @@ export function form(action, ...content) {
     try {
       await action(Object.fromEntries(new FormData(element)));
     } catch (problem) {
-      const others = (problem.faults ?? []).map((fault) => serverText(fault.detail_said, fault.detail));
       if (showFaults(element, problem.faults ?? [])) return;
+      const isNew = (text) => !problem.message.includes(text.slice(1)); // the first letter may be a capital
+      const others = (problem.faults ?? []).map((fault) => serverText(fault.detail_said, fault.detail)).filter(isNew);
       error.show({ message: problem.message, hint: problem.hint || others.join("; ") });
       error.box.scrollIntoView({ block: "center" });
     } finally {

@@ -41,9 +41,11 @@ export default {
   "type-name": "To confirm, type {name}",
   "used-of": "{used} of {limit}",
   // Errors
+  "invalid.addresses": "Write IP addresses or networks, with commas between them. Host names do not work.",
   "invalid.choose": "Choose one.",
   "invalid.form": "This does not follow the rule above.",
   "invalid.missing": "Fill in this field.",
+  "invalid.ports": "Write numbers from 1 to 65535, with commas between them.",
   "invalid.typed": "Nothing was changed. Type {name} to confirm.",
   "library.missing": "A part of the page ({name}) could not be loaded. Reload the page.",
   "operation.failed": "Failed: {title}. {why}",

@@ -41,9 +41,11 @@ export default {
   "type-name": "Onaylamak için şunu yazın: {name}",
   "used-of": "{used} / {limit}",
   // Errors
+  "invalid.addresses": "IP adreslerini ya da ağları virgülle ayırarak yazın. Alan adı kullanılamaz.",
   "invalid.choose": "Birini seçin.",
   "invalid.form": "Bu değer yukarıdaki kurala uymuyor.",
   "invalid.missing": "Bu alanı doldurun.",
+  "invalid.ports": "1 ile 65535 arasındaki sayıları virgülle ayırarak yazın.",
   "invalid.typed": "Hiçbir şey değişmedi. Onaylamak için şunu yazın: {name}",
   "library.missing": "Sayfanın bir parçası ({name}) yüklenemedi. Sayfayı yenileyin.",
   "operation.failed": "Başarısız: {title}. {why}",

@@ -43,6 +43,14 @@ function save(vm, { rules, default_in, default_out, revision }) {
   return change("POST", `${vmPath(vm.id)}/firewall`, { rules, default_in, default_out, revision }, t("firewall.saved"));
 }
 
+/** The server names a wrong rule by a number that the page does not show. Returns the error for the field instead. */
+function atField(problem, index, remote) {
+  const fault = problem.faults.find(({ pointer }) => pointer === `/rules/${index}`);
+  if (problem.code !== "rules-invalid" || !fault) return problem;
+  const wrongPort = fault.detail_said?.values.reason[0]?.values?.part;
+  return wrongPort ? fieldProblem("ports", t("invalid.ports")) : fieldProblem(remote, t("invalid.addresses"));
+}
+
 /** The dialog for the rule at `index`, or for a new one at the end. */
 function ruleDialog(vm, firewall, direction, index = firewall.rules.length) {
   const isNew = index === firewall.rules.length;
@@ -70,7 +78,9 @@ function ruleDialog(vm, firewall, direction, index = firewall.rules.length) {
       const edited = { ...rule, ...values, ports: hasPorts(values.protocol) ? values.ports.trim() : "", ...SERVICES[service] };
       // An empty field would open every port, which nobody who has forgotten it wants.
       if (isNew && hasPorts(edited.protocol) && !edited.ports) throw fieldProblem("ports", t("invalid.missing"));
-      return save(vm, { ...firewall, rules: firewall.rules.toSpliced(index, 1, edited) });
+      return save(vm, { ...firewall, rules: firewall.rules.toSpliced(index, 1, edited) }).catch((problem) => {
+        throw atField(problem, index, remote);
+      });
     },
   });
   const { service, protocol, ports } = box.querySelector("form").elements;

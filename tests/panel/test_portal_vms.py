@@ -6,7 +6,6 @@ import re
 import time
 import zlib
 from collections.abc import Iterator
-from contextlib import closing
 from typing import Any
 
 import pytest
@@ -14,7 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from girginosvm.features.metrics import history_files
 from girginosvm.features.metrics.requests import Load
-from tests.support.node_processes import UnixConnection, create_qcow2
+from tests.support.node_processes import create_qcow2
 from tests.support.panel_sessions import choose, press
 from tests.support.portal import PortalNode, run_portal
 from tests.support.portal_pages import (
@@ -31,12 +30,14 @@ from tests.support.portal_pages import (
     faults_of,
     line,
     portal_visits,
+    read_disk,
     refresh,
     send_form,
     sign_in_link,
+    suspend,
     visit,
+    write_disk,
 )
-from tests.support.vm_pair import host_of
 
 pytestmark = pytest.mark.web
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada@laptop"
@@ -86,26 +87,6 @@ def open_vm(visits: Visits, node: PortalNode, name: str, tab: str = "", **settin
 
 def expect_state(page: Page, state: str) -> None:
     expect(page.locator(".vm-name .badge")).to_have_text(state)
-
-
-def disk_of(node: PortalNode, vm: str) -> str:
-    return f"{node.root}{call(node, 'GET', f'/v1/vms/{vm}')['disks'][0]['path']}"
-
-
-def write_disk(node: PortalNode, vm: str, content: str) -> None:
-    path = disk_of(node, vm)
-    with host_of(node).edit("contents") as contents:
-        contents[path] = content
-
-
-def read_disk(node: PortalNode, vm: str) -> str:
-    return str(node.host_state()["contents"].get(disk_of(node, vm), ""))
-
-
-def suspend(node: PortalNode, path: str, why: str) -> None:
-    with closing(UnixConnection(node.root / "run/girginosvm/agent.sock")) as connection:
-        connection.request("POST", f"{path}/suspend", "{}", {"Content-Type": "application/json", "X-Why": why})
-        assert connection.getresponse().status < 300
 
 
 def test_vm_is_created_resized_and_deleted_within_the_quota(visits: Visits, node: PortalNode) -> None:

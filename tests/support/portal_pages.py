@@ -11,8 +11,10 @@ from typing import Any
 from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect
 
 from tests.support.accessibility import LOOKS, check
+from tests.support.node_processes import UnixConnection
 from tests.support.portal import PortalNode
 from tests.support.tenant_users import EMAIL, PASSWORD
+from tests.support.vm_pair import host_of
 
 DESKTOP, PHONE = LOOKS
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -62,6 +64,29 @@ def set_password(node: PortalNode, customer: str) -> None:
 def sign_in_link(node: PortalNode, customer: str, **fields: str) -> str:
     """Return a link as a billing system gets it."""
     return str(call(node, "POST", f"/v1/customers/{customer}/sign-in-links", user=email_of(customer), **fields)["url"])
+
+
+def _disk_of(node: PortalNode, vm: str) -> str:
+    return f"{node.root}{call(node, 'GET', f'/v1/vms/{vm}')['disks'][0]['path']}"
+
+
+def write_disk(node: PortalNode, vm: str, content: str) -> None:
+    """Give the first disk of a VM on the fake host this content."""
+    path = _disk_of(node, vm)
+    with host_of(node).edit("contents") as contents:
+        contents[path] = content
+
+
+def read_disk(node: PortalNode, vm: str) -> str:
+    """Return the content of the first disk of a VM on the fake host."""
+    return str(node.host_state()["contents"].get(_disk_of(node, vm), ""))
+
+
+def suspend(node: PortalNode, path: str, why: str) -> None:
+    """Suspend the VM or the customer at ``path``, with a reason."""
+    with contextlib.closing(UnixConnection(node.root / "run/girginosvm/agent.sock")) as connection:
+        connection.request("POST", f"{path}/suspend", "{}", {"Content-Type": "application/json", "X-Why": why})
+        assert connection.getresponse().status < 300
 
 
 class Visits:

@@ -429,7 +429,7 @@ export default {
   "rule.service": "Service",
   "rule.protocol": "Protocol",
   "rule.ports": "Ports",
-  "rule.ports.say": "For example 8080 or 25,587 or 1-65535.",
+  "rule.ports.say": "For example 8080 or 25, 587 or 1-65535.",
   "rule.source": "Only from these addresses (optional)",
   "rule.destination": "Only to these addresses (optional)",
   "rule.remote.network": "the VM's own network",

@@ -429,7 +429,7 @@ export default {
   "rule.service": "Hizmet",
   "rule.protocol": "Protokol",
   "rule.ports": "Portlar",
-  "rule.ports.say": "Örneğin 8080 ya da 25,587 ya da 1-65535.",
+  "rule.ports.say": "Örneğin 8080 ya da 25, 587 ya da 1-65535.",
   "rule.source": "Yalnızca şu adreslerden (isteğe bağlı)",
   "rule.destination": "Yalnızca şu adreslere (isteğe bağlı)",
   "rule.remote.network": "sanal makinenin kendi ağı",

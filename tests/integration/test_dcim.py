@@ -37,6 +37,8 @@ def test_manual_lines_add_a_rack_that_nodes_doctor_and_inventory_know(tmp_path):
 
         assert "n1=dc1/R03" in run("girginosvm dcim device add --rack r03 --unit 12 --height 2 --node n1")
         run("girginosvm dcim device add --rack dc1/R03 --unit 47 --node n2")
+        assert node.call("POST", "/v1/nodes/n2/domain", {"domain": "feed-a"})["domain"] == "feed-a"
+        assert "dc1/R03" in run('girginosvm node domain n2 --domain ""')
         run("girginosvm dcim cable add n1:eth1 n2:eth1")
         assert "U1-11, U14-46" in run("girginosvm dcim rack show R03")
         assert [each["domain"] for each in node.call("GET", "/v1/nodes")["items"]] == ["dc1/R03", "dc1/R03"]

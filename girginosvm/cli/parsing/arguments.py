@@ -11,7 +11,13 @@ from typing import Any
 from girginosvm.cli.commands import CliCommand, CommandField, Invocation
 from girginosvm.cli.errors import usage_error
 from girginosvm.cli.parsing import secret_input
-from girginosvm.cli.parsing.command_parser import accepts_several, build_parser, may_be_empty, required_arguments
+from girginosvm.cli.parsing.command_parser import (
+    REMOVED_IF_EMPTY,
+    accepts_several,
+    build_parser,
+    may_be_empty,
+    required_arguments,
+)
 from girginosvm.cli.parsing.field_values import converter, is_secret
 from girginosvm.core.parsing.options import empty_message
 
@@ -107,7 +113,8 @@ def _check_required(command: CliCommand, values: dict[str, Any], options: argpar
     missing = []
     for field in command["fields"]:
         is_positional = field["name"] in command["positionals"]
-        if field.get("required") and not is_secret(field) and values.get(field["name"]) in (None, ""):
+        no_values = (None,) if (command["name"], field["flag"]) in REMOVED_IF_EMPTY else (None, "")
+        if field.get("required") and not is_secret(field) and values.get(field["name"]) in no_values:
             missing.append(field["name"].upper() if is_positional else f"--{field['flag']}")
     if command["kind"] == "stream" and command["method"] != "GET" and not options._file:
         missing.append("--file")

@@ -29,6 +29,8 @@ _MAY_BE_EMPTY: Final = frozenset(
 _MAY_BE_CHOSEN: Final = frozenset(
     {("vm create", "node"), ("ha prepare", "target"), ("vm disk add", "pool"), ("vm migrate", "to-pool")}
 )
+# Required options whose empty value removes the setting.
+REMOVED_IF_EMPTY: Final = frozenset({("node domain", "domain")})
 
 
 class _Parser(argparse.ArgumentParser):
@@ -66,7 +68,8 @@ def may_be_empty(command: CliCommand, field: CommandField) -> bool:
     """
     if field["name"] in command["positionals"]:
         return not field.get("required") and not field.get("ref")
-    is_harmless = field["name"] in _MAY_BE_EMPTY or (command["name"], field["flag"]) in _MAY_BE_CHOSEN
+    option = (command["name"], field["flag"])
+    is_harmless = field["name"] in _MAY_BE_EMPTY or option in _MAY_BE_CHOSEN or option in REMOVED_IF_EMPTY
     return command.get("method") == "GET" or bool(field.get("optional")) or is_harmless
 
 

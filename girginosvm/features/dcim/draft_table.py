@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import Generic, TypeVar
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
@@ -50,12 +51,12 @@ class DraftTable(Generic[S]):
                 del self._changed_by_column[column, getattr(before, column)][row_id]
         self.changes[row_id] = None
 
-    def write(self, tx: Tx) -> None:
-        """Write the changes."""
+    def write(self, tx: Tx, delete_sql: str, insert: Callable[[dict[str, Any]], object]) -> None:
+        """Write the changes, with a statement that deletes a row by its ID and a function that inserts one."""
         for row_id in self.changes:
-            tx.execute(f"DELETE FROM {self._table} WHERE id = ?", (row_id,))
+            tx.execute(delete_sql, (row_id,))
         for row in filter(None, self.changes.values()):
-            tx.insert(self._table, **msgspec.structs.asdict(row) | {"created_index": row.created_index or tx.index})
+            insert(msgspec.structs.asdict(row) | {"created_index": row.created_index or tx.index})
 
     def _load(self, column: str, value: str) -> list[S]:
         if (column, value) not in self._stored:

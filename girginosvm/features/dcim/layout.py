@@ -162,8 +162,10 @@ class Layout:
     def write(self, tx: Tx) -> None:
         """Write the changes, and let the failure domains of the nodes follow."""
         domains = self.changed_domains()
-        for table in (self.sites, self.racks, self.devices, self.cables):
-            table.write(tx)
+        self.sites.write(tx, "DELETE FROM site WHERE id = ?", lambda row: tx.insert("site", **row))
+        self.racks.write(tx, "DELETE FROM rack WHERE id = ?", lambda row: tx.insert("rack", **row))
+        self.devices.write(tx, "DELETE FROM device WHERE id = ?", lambda row: tx.insert("device", **row))
+        self.cables.write(tx, "DELETE FROM cable WHERE id = ?", lambda row: tx.insert("cable", **row))
         for name, domain in domains.items():
             set_place_domain(tx, name, domain)
 

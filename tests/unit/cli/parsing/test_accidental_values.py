@@ -122,6 +122,7 @@ def test_list_of_separators_only_is_empty() -> None:
     "line",
     [
         "vm set a --iso",
+        "node domain a --domain",
         "vm set a --plan",
         "vm set a --notes",
         "vm set a --tag",

@@ -1,5 +1,8 @@
 """The place of a node sets its failure domain, unless a user has chosen one."""
 
+import pytest
+
+from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.features.dcim.device_commands import AddDevice, ChangeDevice, RemoveDevice
 from girginosvm.features.dcim.layout import Layout
 from girginosvm.features.dcim.names import find_site_id
@@ -10,7 +13,9 @@ from girginosvm.features.dcim.votes import next_voter
 from girginosvm.features.membership.removal import RemoveMember
 from girginosvm.features.membership.votes import ReportVoters
 from girginosvm.features.node.commands import ReportNode, SetFailureDomain
-from tests.support.feature_engine import FACTS, NODE
+from girginosvm.features.registry import REGISTRY
+from tests.support.feature_engine import ADMIN, FACTS, NODE
+from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
 
 FOURTH = FIRST.replace(FIRST[0], "4")
@@ -74,3 +79,15 @@ def test_change_that_would_move_a_vote_is_known_beforehand(engine, racks):
     assert racks.domains() == {"first": "dc1/R1"}
     engine.run(SetFailureDomain(node=SECOND, domain="own"))
     assert voter_after(AddDevice(rack=racks.rack("R1"), node="second")) == ""
+
+
+async def test_change_that_moves_a_vote_needs_consent(engine, racks, tmp_path):
+    add_member(engine, FOURTH, "fourth")
+    engine.run(ReportVoters(voters=(FIRST, SECOND, THIRD)))
+    racks.place(first="R1", second="R2")
+    context, check = ReconcilerHarness(engine, tmp_path).context, REGISTRY.handlers(ChangeDevice)[ChangeDevice]
+    move = {"device": racks.device("second"), "rack": racks.rack("R1")}
+    with pytest.raises(SafetyCheckFailed, match="a vote to fourth"):
+        await check(context, ChangeDevice(**move), ADMIN)
+    engine.run(await check(context, ChangeDevice(**move, move_votes=True), ADMIN))
+    assert racks.domains() == {"first": "dc1/R1", "second": "dc1/R1"}

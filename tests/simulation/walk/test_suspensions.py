@@ -64,13 +64,13 @@ def test_suspended_vm_stays_off_under_a_schedule_a_revert_a_move_and_a_restore()
         for command, fields in (
             ("RevertSnapshot", {"vm": "web", "snapshot": "first"}),
             ("DeleteSnapshot", {"vm": "web", "snapshot": "first"}),
-            ("MigrateVm", {"vm": "web", "target": "h2"}),
             ("RestoreBackup", {"backup": saved.backup, "replace": True, "start": True}),
         ):
             await step(run, command, **fields)
             assert hosts_of_web(run) == [], command
+        assert await run.do("MigrateVm", vm="web", target="h2") == "vm-off"
         await step(run, "UnsuspendVm", vm="web")
-        assert hosts_of_web(run) == ["h2"]
+        assert hosts_of_web(run) == ["h1"]
 
     run_sequence(sequence)
 

@@ -21,10 +21,13 @@ if TYPE_CHECKING:
 
 @cache
 def hasher() -> PasswordHasher:
-    """Return the hasher for new passwords, with the library's defaults (the second recommendation of RFC 9106)."""
+    """Return the hasher for new passwords, with the costs of the second recommendation of RFC 9106.
+
+    It uses one thread instead of four, so that sign-ins from the internet occupy at most one core of a center.
+    """
     from argon2 import PasswordHasher  # slow to import
 
-    return PasswordHasher()
+    return PasswordHasher(parallelism=1)
 
 
 def hash_password(password: str, namesakes: Sequence[TenantUser]) -> str:

@@ -98,8 +98,10 @@ def units_of(page, name):
 def test_operator_adds_changes_and_deletes_a_rack_with_devices_and_a_cable(open_panel, node):
     page = open_panel("#/racks", "operator")
     expect(page.locator(".empty")).to_contain_text("There is no rack yet")
-    press(page, "Add rack")
-    submit(page, site="İstanbul 1", name="R03", row="r1", units="12")
+    press(page, "Add site")
+    submit(page, name="İstanbul 1")
+    press(page.locator(".site"), "Add rack")
+    submit(page, name="R03", row="r1", units="12")
     page.locator(".rack-free[data-unit='3']").click()
     page.select_option("dialog [name=node]", "n1")
     expect(page.locator("dialog [name=move_votes]")).to_be_hidden()
@@ -206,6 +208,14 @@ def test_lists_are_searched_and_all_pages_fit_each_look(open_panel, node, ids):
     page.locator("tr[data-id]").click()
     expect(page.locator(".rack-facts h2")).to_have_text("n1")
     expect(page.locator(".rack-facts h2")).to_be_in_viewport()
+
+    page.evaluate("location.hash = '#/racks/cables'")
+    page.locator("tr[data-id]", has_text="pdu:1").get_by_role("button").click()
+    page.get_by_role("menuitem", name="Sil").click()
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm dcim cable rm sw1:psu")
+    submit(page)
+    expect(page.locator("tr[data-id]:not(.removed)")).to_contain_text(["n1:eth0"])
+    assert [cable["a"] for cable in node.call("GET", "/v1/dcim/cables")["items"]] == ["n1:eth0"]
 
 
 def test_disabled_module_is_explained_and_enabled_from_the_page(open_panel, node):

@@ -15,7 +15,7 @@ export default {
   "module.about.ha-vm": "Çoğaltılan diskler ve yük devretme",
   "module.about.live-migrate": "Çalışan sanal makineleri başka düğümlere taşıma",
   "module.about.ipam": "Adres dağıtan ağlar ve adres ayırma",
-  "module.about.dcim": "Tesisler, kabinler, cihazlar ve kablolar",
+  "module.about.dcim": "Tesisler, kabinetler, cihazlar ve kablolar",
   "module.about.vpc": "Düğümler arası özel ağlar",
   "module.about.converter": "Başka platformlardan sanal makine aktarma",
   "module-enable": "Etkinleştir",

@@ -49,7 +49,7 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding("tenant_user", customer=Call(service.delete_users_of)),
         Holding("tenant_session", restore=Delete()),
-        Holding("tenant_link", restore=Delete()),
+        Holding("tenant_link", vm=Keep(), restore=Delete()),  # a link to a deleted VM still signs in
         Holding("tenant_second_factor", restore=Keep(), sealed=("secret",)),
     ),
     handlers=_handlers,

@@ -173,6 +173,7 @@ def test_every_destructive_command_has_preview(
         "/v1/center/certificate",
         "/v1/portal",
         "/v1/customers/x",
+        "/v1/customers/x/users/x",
         "/v1/projects/x",
         *(f"/v1/dcim/{kind}/x" for kind in ("sites", "racks", "devices", "cables")),
         "/v1/retention",

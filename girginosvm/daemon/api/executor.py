@@ -33,11 +33,11 @@ from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
+from girginosvm.daemon.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
 from girginosvm.features.customer.billing import require_billing_scope
 from girginosvm.http.backend import Result
 from girginosvm.state import sqlite as dbs
-from girginosvm.state.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.state.reader import Reader, ReaderPool, Viewpoint
 
 _MAX_CACHED_ROWS: Final = 200

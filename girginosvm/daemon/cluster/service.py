@@ -30,6 +30,7 @@ from girginosvm.daemon.cluster.snapshot import (
     is_isolated_observer,
 )
 from girginosvm.daemon.cluster.status import ReleaseOverview, build_membership
+from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.features.context import ReadFn
 from girginosvm.features.membership import join_tokens, requests, responses, service
 from girginosvm.features.membership.records import MemberRow
@@ -39,7 +40,6 @@ from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
-from girginosvm.state.id_prefix import find_by_id_prefix
 from girginosvm.state.reader import Reader
 
 REQUESTS: Final = (

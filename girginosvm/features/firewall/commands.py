@@ -1,5 +1,6 @@
 """Commands that change the firewall of a VM. Their operations end when the rules are in force on its node."""
 
+import hashlib
 from typing import Annotated, Final
 
 import msgspec
@@ -60,7 +61,11 @@ def _change(tx: Tx, firewall: VmFirewall, policy: FirewallPolicy, confirm_within
     previous, expires_at_ms = (firewall.confirmed_policy, tx.log_time_ms + seconds * 1000) if seconds else (OPEN, 0)
     service.store(tx, firewall.vm, policy, previous=previous, expires_at_ms=expires_at_ms)
     text = event_text("vm.firewall-set", name=firewall.vm_name)
-    tx.event("vm.firewall-set", "vm", firewall.vm, text, policy=msgspec.json.encode(policy).decode())
+    document = msgspec.json.encode(policy)
+    if tx.actor.kind == "tenant":  # who could otherwise fill the event log of every node with large policies
+        tx.event("vm.firewall-set", "vm", firewall.vm, text, policy_sha256=hashlib.sha256(document).hexdigest())
+    else:
+        tx.event("vm.firewall-set", "vm", firewall.vm, text, policy=document.decode())
     return _start_operation(tx, firewall, expires_at_ms)
 
 

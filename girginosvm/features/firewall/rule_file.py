@@ -46,7 +46,8 @@ def _policy_in(document: Any) -> Any:
     if isinstance(document, dict) and {"policy", "revision"} <= document.keys():  # fw show
         return document["policy"]
     if isinstance(document, dict) and {"id", "rules"} <= document.keys():  # fw group show
-        return {name: value for name, value in document.items() if name not in ("id", "name", "vms")}
+        shown_only = ("id", "name", "vms", "enforced", "enforced_only", "enforced_except")
+        return {name: value for name, value in document.items() if name not in shown_only}
     return document
 
 

@@ -86,7 +86,7 @@ class DisableModule(_ModuleCommand, frozen=True, kw_only=True):
     examples=("girginosvm module license ha-vm --file ha-vm.lic", "girginosvm module license ha-vm --remove"),
 )
 class SetLicence(_ModuleCommand, frozen=True, kw_only=True):
-    """The licence is checked on the node, without contacting anybody. It replaces the one before. In REST, the body
+    """The licence is checked on the node, without any connection. It replaces the one before. In REST, the body
     may also be the file itself."""
 
     body_field: ClassVar[str] = "document"

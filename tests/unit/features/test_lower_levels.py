@@ -17,8 +17,8 @@ import pytest
 from girginosvm.core.action import Query
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.daemon.agent.controllers import ControllerManager
+from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.features.registry import REGISTRY
-from girginosvm.state.id_prefix import find_by_id_prefix
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.node_records import create_cluster, create_vm

@@ -26,6 +26,7 @@ from girginosvm.core.errors import (
 from girginosvm.core.registry import Registry
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.preflight import check_user_data
+from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.auth.commands import CreateUser, DisableUser
 from girginosvm.features.auth.sessions import RecordSignInAttempt
@@ -35,7 +36,6 @@ from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.queries import ShowNetwork
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.commands import CreateVm
-from girginosvm.state.id_prefix import find_by_id_prefix
 from girginosvm.state.reader import ReaderPool
 from tests.support.feature_engine import ADMIN, Engine
 

@@ -39,6 +39,10 @@ class LaterTables:
     def __init__(self, features: Iterable[Feature] = ()) -> None:
         self._changes = tuple(change for feature in features for change in feature.schema)
 
+    def prepare(self, db: apsw.Connection) -> None:
+        """Find the missing tables now, so that the first statement that needs them does not wait for it."""
+        self._tables_above(active_level(db))
+
     def execute(self, db: apsw.Connection, sql: str, params: tuple[apsw.SQLiteValue, ...]) -> apsw.Cursor | None:
         """Run one statement. Return None if it is an UPDATE or DELETE of a table of a later level."""
         try:

@@ -129,6 +129,18 @@ class ReaderPool:
         self._cache: dict[Hashable, Any] = {}
         self._cache_version = -1
 
+    async def prepare(self) -> None:
+        """Do the work that is needed once below the newest feature level, without a deadline.
+
+        Otherwise the first reads would each do it, side by side and within their deadlines.
+        """
+
+        def find_later_tables() -> None:
+            with contextlib.closing(open_reader(self._path)) as db:
+                self._later_tables.prepare(db)
+
+        await asyncio.get_running_loop().run_in_executor(self._threads, find_later_tables)
+
     async def read_inline(
         self, fetch: Callable[[Reader], T], *, deadline_s: float = 5.0, cache_key: Hashable = None
     ) -> T:

@@ -153,6 +153,7 @@ class Agent:
         await self._wait_for_initial_sync(self._identity.member)
         if self._restart_requested:
             return
+        await self._readers.prepare()
         cluster_exists, fingerprint = await self._readers.read(
             lambda reader: (has_users(reader), key_fingerprint(reader))
         )

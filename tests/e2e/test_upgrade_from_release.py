@@ -12,7 +12,6 @@ from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from tests.integration.test_upgrade import Writer, releases, token_names
 from tests.support import old_release
 from tests.support.lab.counting_vm import CountingVm
-from tests.support.lab.drbd_nodes import EmulatedNode
 from tests.support.lab.kernel_cluster import KernelCluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
@@ -22,11 +21,10 @@ pytestmark = [pytest.mark.lab, pytest.mark.soak]
 def cluster():
     with tempfile.TemporaryDirectory(prefix="gvm-release-", dir="/var/tmp") as directory:  # hosts have their own /tmp
         old_release.unpack_source(Path(directory, "source"))
-        with KernelCluster(EmulatedNode, source=Path(directory, "source")) as running:
+        with KernelCluster(source=Path(directory, "source")) as running:
             yield running
 
 
-@pytest.mark.xfail(strict=True, reason="on an emulated host, the upgraded agent starts for minutes and has `read-slow`")
 def test_protected_guest_writes_through_the_upgrade_and_fails_over_afterwards(cluster, request):
     vm = CountingVm(cluster)
     own, standby, pids = vm.node, vm.standby, vm.node.qemu_pids()

@@ -35,7 +35,7 @@ _FAKE_DRIVER_CHANGES = {
 def unpack_source(directory: Path) -> None:
     """Unpack the release into a new directory, unchanged."""
     directory.mkdir()
-    command = ["git", "archive", COMMIT, "girginosvm", "assets", "docs"]
+    command = ["git", "archive", COMMIT, "girginosvm", "assets", "docs", "tests/support"]
     archive = subprocess.run(command, cwd=REPO, capture_output=True, check=False)
     assert archive.returncode == 0, f"this needs a clone with the whole history: {archive.stderr.decode()}"
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)

@@ -7,7 +7,10 @@ a host. ``SplitNode`` has only DRBD and its driver there; girginosvm, libvirt an
 from __future__ import annotations
 
 import json
+import os
+import signal
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +18,7 @@ from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.kernel_network import ReplicationSwitch
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, LabNode
+from tests.support.lab.namespaces import wait_until
 from tests.support.lab.remote_drbd_release import DRBD_ADDRESS, NUMBER_OFFSET
 from tests.support.lab.remote_replicas import start_service
 from tests.support.lab.warm_standbys import vm_pids
@@ -45,7 +49,7 @@ class DrbdNode:
     host: KernelHost | LabHost
     kernel: KernelHost
     root: Path
-    source = CHECKOUT  # the directory with the release that an emulated node runs
+    source = CHECKOUT  # the directory with the release that it runs
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
         """Send a request to the API. Returns the answer, or an empty one while the service starts."""
@@ -133,11 +137,21 @@ class SplitNode(DrbdNode):
     def start_process(self, process: str) -> None:
         """Start the guard, the Raft process or the agent. Nothing restarts it."""
         module = "tests.support.lab.remote_drbd_release" if process == "agent" else "girginosvm"
-        variables = (f"PYTHONPATH={CHECKOUT}", f"GIRGINOSVM_POINTS_FUSE={self.fuse}")
+        variables = (f"--chdir={self.source}", f"PYTHONPATH={self.source}", f"GIRGINOSVM_POINTS_FUSE={self.fuse}")
         argv = (sys.executable, "-m", module, process, "--root", str(self.root))
         log = str(self.host.state / "agent.log")
         # Not as a child of nsenter, which would stop when a test stops the process, and never continue.
         self.host.run("sh", "-c", '"$@" >>"$0" 2>&1 </dev/null &', log, "setsid", "env", *variables, *argv)
+
+    def upgrade(self) -> None:
+        """End the processes of girginosvm, and start those of this checkout. The driver of DRBD keeps running."""
+        self.source = CHECKOUT
+        processes = partial(LabNode(self.host).pids, "-m", "--root", str(self.root))
+        for pid in processes():
+            os.kill(pid, signal.SIGTERM)
+        wait_until(lambda: not processes(), 60, f"the end of girginosvm on {self.host.name}")
+        for process in ("guard", "raft", "agent"):
+            self.start_process(process)
 
     def agent_pids(self) -> list[int]:
         """The agent's process, as seen from outside of the host."""

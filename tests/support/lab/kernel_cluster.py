@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import compileall
+import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -104,8 +106,10 @@ class KernelCluster(Startable):
     def upgrade_witness(self) -> None:
         """End the processes of the witness, and start those of this checkout."""
         assert self._witness is not None
-        self._witness.terminate()
-        self._witness.wait()
+        # nsenter passes no signal on to its child, but ends with it.
+        child = Path(f"/proc/{self._witness.pid}/task/{self._witness.pid}/children").read_text()
+        os.kill(int(child), signal.SIGTERM)
+        self._witness.wait(60)
         self._source = CHECKOUT
         self._start_witness()
 

@@ -71,6 +71,7 @@ REASONS = {
     "self._consoles.open": "daemon/api/consoles.py: its steps are listed here themselves",
     "self._context.peers.open_console": "connects to another node, and changes nothing",
     "self._readers.read": READS_DATABASE,
+    "self._readers.prepare": READS_DATABASE,
     "self._readers.read_inline": READS_DATABASE,
     "self._query_database": READS_DATABASE,
     "self._executor.authorize_and_resolve": READS_DATABASE,

@@ -158,6 +158,15 @@ def test_pool_follows_the_level(engine: Engine) -> None:
         assert asyncio.run(read_both_ways()) == [["red"], ["red"]]
 
 
+def test_first_read_after_prepare_builds_no_tables(engine: Engine) -> None:
+    later_tables._newest_tables.cache_clear()
+    with contextlib.closing(ReaderPool(engine.path, engine.machine.later_tables)) as pool:
+        asyncio.run(pool.prepare())
+        assert later_tables._newest_tables.cache_info().misses == 1
+        assert asyncio.run(pool.read(lambda reader: reader.column(COATS))) == []
+        assert later_tables._newest_tables.cache_info().misses == 1
+
+
 def test_database_stays_as_it_is(engine: Engine) -> None:
     before = fingerprint(engine.reader_db).tables
     engine.run(Run(change="DELETE FROM coat"))

@@ -42,7 +42,7 @@ class EnforceGroup(Command, frozen=True, kw_only=True, rename={"exempt": "except
     def apply(self, tx: Tx) -> SecurityGroup:
         group = get_group(tx, self.group)
         tx.execute("DELETE FROM enforced_group WHERE name = ?", (group.name,))
-        if tx.value("SELECT count(DISTINCT name) FROM enforced_group") >= MAX_ENFORCED_GROUPS:
+        if tx.value("SELECT count(*) FROM (SELECT DISTINCT name FROM enforced_group)") >= MAX_ENFORCED_GROUPS:
             detail = phrase("{limit} security groups are enforced, which is the limit", limit=MAX_ENFORCED_GROUPS)
             raise Invalid("body-invalid", detail)
         if not self.only:

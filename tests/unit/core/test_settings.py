@@ -163,7 +163,7 @@ def other_value(name: str) -> str | int | bool:
     if isinstance(default, int):
         return not default if isinstance(default, bool) else default + 1
     texts = {"ha_dead_after": "5s", "vds_disk_io": "native", "net_rx_queue_size": "256", "log_level": "debug"}
-    return "192.0.2.1" if name in ("address", "bind", "replication_address") else texts.get(name, "eth1")
+    return "192.0.2.1" if name in ("address", "bind", "portal_bind", "replication_address") else texts.get(name, "eth1")
 
 
 def test_every_documented_setting_is_read_from_the_file_and_from_its_variable(tmp_path: Path) -> None:

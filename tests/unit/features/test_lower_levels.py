@@ -38,7 +38,7 @@ def example(kind: type[Query], engine: Engine) -> Query:
     values = {
         table: engine.reader.value(f"SELECT id FROM {table}") for table in ("vm", "network", "image", "operation")
     }
-    values |= {"node": NODE, "remote": "192.0.2.1", "port": 22}
+    values |= {"node": NODE, "remote": "192.0.2.1", "port": 22, "cidr": "192.0.2.0/24"}
     fields = [field.name for field in msgspec.structs.fields(kind) if field.required or field.name == "port"]
     return kind(**{name: values.get(name, "unknown") for name in fields})
 

@@ -156,7 +156,7 @@ def test_first_entry_has_no_effect_when_it_is_repeated(engine, web):
 def test_host_that_restores_keeps_its_settings(engine, web):
     engine.run(SetFailureDomain(node=NODE, domain="rack1"))
     restore(engine)
-    assert engine.rows("SELECT * FROM node_domain") == [{"node": FIRST, "domain": "rack1"}]
+    assert engine.rows("SELECT * FROM node_domain") == [{"node": FIRST, "domain": "rack1", "from_place": 0}]
 
 
 def test_name_and_addresses_are_reserved_until_the_confirmation(engine, web):

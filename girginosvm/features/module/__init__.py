@@ -25,6 +25,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     resolvers={"module": catalogue.find_name},
+    object_names={"module": "SELECT '' AS id, '' AS name WHERE false"},  # it has no ID
     admin_permissions=("module.change",),
     handlers=_handlers,
     before_command=gates.check_command,

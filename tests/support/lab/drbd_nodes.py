@@ -36,11 +36,6 @@ cd "$4"
 PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m girginosvm agent --dev >/var/log/girginosvm.log 2>&1 </dev/null &
 echo $! >/run/girginosvm.pid
 """
-STOP = """
-session=$(cat /run/girginosvm.pid)
-kill "$session"
-while pgrep --session "$session" --runstates D,R,S >/dev/null; do sleep 0.2; done
-"""
 
 
 class DrbdNode:
@@ -95,15 +90,6 @@ class EmulatedNode(DrbdNode):
     def boot(self) -> None:
         """Turn the host on, with girginosvm."""
         self.host.start()
-        self._start_services()
-
-    def upgrade(self) -> None:
-        """End the processes of girginosvm, and start those of this checkout."""
-        self.host.run("sh", "-ec", STOP, timeout=180)
-        self.source = CHECKOUT
-        self._start_services()
-
-    def _start_services(self) -> None:
         values = (QEMU_CONF, self.host.address, self.host.name, self.source, sys.executable)
         self.host.run("sh", "-ec", START, "sh", *values)
 

@@ -18,6 +18,7 @@ from girginosvm.core.action import Query
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.id_prefix import find_by_id_prefix
+from girginosvm.features.quota.queries import ShowQuota
 from girginosvm.features.registry import REGISTRY
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
@@ -39,14 +40,15 @@ def example(kind: type[Query], engine: Engine) -> Query:
         table: engine.reader.value(f"SELECT id FROM {table}") for table in ("vm", "network", "image", "operation")
     }
     values |= {"node": NODE, "remote": "192.0.2.1", "port": 22, "cidr": "192.0.2.0/24"}
-    fields = [field.name for field in msgspec.structs.fields(kind) if field.required or field.name == "port"]
+    needed = "customer" if kind is ShowQuota else "port"  # they are optional only because there is another choice
+    fields = [field.name for field in msgspec.structs.fields(kind) if field.required or field.name == needed]
     return kind(**{name: values.get(name, "unknown") for name in fields})
 
 
 def test_every_query_answers(older: Engine) -> None:
     for kind in REGISTRY.queries.values():
         query = example(kind, older)
-        is_about_one_object = any(field.required for field in msgspec.structs.fields(kind))
+        is_about_one_object = kind is ShowQuota or any(field.required for field in msgspec.structs.fields(kind))
         with contextlib.suppress(NotFound, Conflict) if is_about_one_object else contextlib.nullcontext():
             assert msgspec.json.encode(query.fetch(older.reader), enc_hook=list)  # pages of streamed ones
 

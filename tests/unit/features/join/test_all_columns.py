@@ -13,6 +13,7 @@ from girginosvm.features.hardware.disks import AddDisk
 from girginosvm.features.join import export
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.reverse_dns.commands import SetReverseName
 from girginosvm.features.schedule.commands import AddSchedule
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.power import RebootVm, StopVm
@@ -93,6 +94,7 @@ def create_vm_with_everything(engine: Engine) -> str:
     engine.run(CreateSnapshot(vm=vm, name="before", note="why", memory=True))
     settle(consistency="crash", allocated_bytes=1)
     engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2))
+    engine.run(SetReverseName(vm=vm, name="web.example.com"))
     engine.run(SetFirewall(vm=vm, default_in="drop"))
     engine.run(ChangeVm(vm=vm, vcpu=1))
     engine.run(RebootVm(vm=vm))

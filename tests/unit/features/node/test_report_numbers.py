@@ -64,6 +64,7 @@ UNNUMBERED = {
     "ReportFindings",  # is repeated until the database has it
     "ReportStorageHealth",  # is repeated until the database has it
     "ReportLostUplinks",  # is repeated until the database has it
+    "ReportTraffic",  # adds to a sum, so the order does not matter
     "ReportVoters",  # is repeated until the database has it
     "ReportMigrationStep",
     "ReportTargetReady",

@@ -101,7 +101,7 @@ FIRST_COUNTING_MIGRATIONS = {"node": 2, "storage": 3, "vm": 2}
 
 def test_migration_counts_existing_rows() -> None:
     db = apsw.Connection(":memory:")
-    db.execute("CREATE TABLE machine_state (at_ms INTEGER)")
+    db.execute("CREATE TABLE machine_state (at_ms INTEGER); CREATE TABLE event (kind TEXT, subject_id TEXT)")
     steps = [(feature.name, step) for feature in REGISTRY.features for step in feature.schema]
     before = [
         (feature, step)

@@ -34,36 +34,55 @@ VISITOR_WRITES: Final = (Rate(1, 20), Rate(4, 40))
 CUSTOMERS: Final = (Rate(30, 200), Rate(200, 400))
 MAX_OPEN_PER_CLIENT: Final = 100
 _MAX_OPEN: Final = 1000
+# When half of these are open, a visitor can have only so many.
+_MAX_OPEN_PER_VISITOR_IF_BUSY: Final = 4
 MAX_AT_AGENT: Final = 2
 # A request that takes longer waits for something, such as an operation, and no longer counts as work of the agent.
 _TURN_S: Final = 0.1
 _MAX_WAIT_S: Final = 5.0
 _MAX_REMEMBERED: Final = 50_000
+# After this time, a request counts half among the recent ones of its client.
+_HALF_LIFE_S: Final = 600.0
+
+
+class _Usage(NamedTuple):
+    """When the bucket of a client will be full again, and the number of its recent requests at the time ``at``."""
+
+    full_at: float
+    recent: float
+    at: float
 
 
 class Budget:
-    """Limits the rate of requests for each client and for all together (token buckets)."""
+    """Limits the rate of requests for each client and for all together (token buckets).
+
+    For each of its recent requests, a client must leave one token in the common bucket, up to half of that. So clients
+    that ask a lot cannot empty it, and those that have asked less are still served.
+    """
 
     def __init__(self, each: Rate, total: Rate, clock: Callable[[], float] = time.monotonic) -> None:
         self._each, self._total, self._clock = each, total, clock
-        # A bucket is stored as the time at which it will be full again. The clients that were served last come last.
-        self._full_at: OrderedDict[str, float] = OrderedDict()
+        # A bucket is stored as the time at which it will be full again. The clients that have asked last come last.
+        self._usage: OrderedDict[str, _Usage] = OrderedDict()
         self._total_full_at = -math.inf
 
     def spend(self, client: str) -> None:
-        """Count a request. Raises Unavailable ``too-many`` above a limit; such a request costs nothing."""
+        """Count a request. Raises Unavailable ``too-many`` above a limit; such a request takes no token."""
         now = self._clock()
-        own = max(self._full_at.get(client, now), now) + 1 / self._each.per_s
+        usage = self._usage.get(client, _Usage(now, 0, now))
+        recent = usage.recent * 0.5 ** ((now - usage.at) / _HALF_LIFE_S)
+        own = max(usage.full_at, now) + 1 / self._each.per_s
         total = max(self._total_full_at, now) + 1 / self._total.per_s
         if round((own - now) * self._each.per_s, 6) > self._each.burst:
             raise Unavailable("too-many", phrase("too many requests; wait a moment"), retry_after_s=1)
-        if round((total - now) * self._total.per_s, 6) > self._total.burst:
+        is_busy = round((total - now) * self._total.per_s + min(recent, self._total.burst / 2), 6) > self._total.burst
+        self._usage[client] = _Usage(usage.full_at if is_busy else own, recent + 1, now)
+        self._usage.move_to_end(client)
+        if len(self._usage) > _MAX_REMEMBERED:
+            self._usage.popitem(last=False)
+        if is_busy:
             raise busy()
         self._total_full_at = total
-        self._full_at[client] = own
-        self._full_at.move_to_end(client)
-        if len(self._full_at) > _MAX_REMEMBERED:
-            self._full_at.popitem(last=False)
 
 
 def busy() -> Unavailable:
@@ -98,7 +117,8 @@ class Admission:
         client = customer or address
         if self._open[client] >= MAX_OPEN_PER_CLIENT:
             raise Unavailable("too-many", phrase("too many requests; wait a moment"), retry_after_s=5)
-        if self._open.total() >= _MAX_OPEN:
+        has_many = not customer and self._open[client] >= _MAX_OPEN_PER_VISITOR_IF_BUSY
+        if self._open.total() >= (_MAX_OPEN // 2 if has_many else _MAX_OPEN):
             raise busy()
         (self._customers if customer else self._visitor_reads if is_read else self._visitor_writes).spend(client)
         self._open[client] += 1

@@ -13,9 +13,9 @@ from girginosvm.http.portal.admission import Admission, Budget, Rate
 from girginosvm.http.portal.clients import TrustedProxies
 
 
-def refusal_of(limits: Admission, address: str, credentials: str = "") -> str:
+def refusal_of(limits: Admission, address: str, credentials: str = "", *, is_read: bool = True) -> str:
     try:
-        with limits.admit(address, credentials, is_read=True):
+        with limits.admit(address, credentials, is_read=is_read):
             return ""
     except Unavailable as refused:
         return refused.code
@@ -31,6 +31,43 @@ def test_budget_allows_a_burst_and_then_the_rate():
             budget.spend("a")
         budget.spend("b")
         now[0] += 1
+
+
+@pytest.mark.parametrize(("is_read", "addresses"), [(False, 5), (False, 200), (True, 5)])
+def test_addresses_that_ask_all_the_time_keep_nobody_from_signing_in(is_read, addresses):
+    now, refusals = [0.0], []
+    limits = Admission(lambda: now[0])
+    for second in range(40):
+        for number in [*range(addresses)] * (12 if is_read else 1):
+            refusals.append(refusal_of(limits, f"192.0.2.{number}", is_read=is_read))
+        if second % 10 == 9:  # a customer sends the password, and then the code
+            assert [refusal_of(limits, f"2001:db8:{second}::/64", is_read=is_read) for _ in range(2)] == ["", ""]
+        now[0] += 1
+    total = (admission.VISITOR_READS if is_read else admission.VISITOR_WRITES)[1]
+    assert total.per_s * now[0] / 2 < refusals.count("") <= total.per_s * now[0] + total.burst
+
+
+def test_earlier_requests_are_forgotten():
+    now = [0.0]
+    budget = Budget(Rate(1, 10), Rate(1, 10), lambda: now[0])
+    for _ in range(5):
+        budget.spend("a")
+    with pytest.raises(Unavailable, match="busy"):
+        budget.spend("a")
+    now[0] += 3600
+    for client in [*"bcdefghi", "a"]:
+        budget.spend(client)
+
+
+def test_visitors_who_keep_requests_open_leave_room_for_others():
+    now = [0.0]
+    limits = Admission(lambda: now[0])
+    with contextlib.ExitStack() as requests:
+        for number in [*range(12)] * admission.MAX_OPEN_PER_CLIENT:
+            now[0] += 0.025
+            with contextlib.suppress(Unavailable):
+                requests.enter_context(limits.admit(f"192.0.2.{number}", "", is_read=True))
+        assert refusal_of(limits, "198.51.100.7", is_read=False) == ""
 
 
 def test_visitors_cannot_use_up_the_share_of_customers():

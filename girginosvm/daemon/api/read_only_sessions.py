@@ -32,24 +32,30 @@ class ReadOnlySessions:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._sessions: dict[str, tuple[ReadOnlySession, int]] = {}  # with the end
-        self._attempts: dict[str, tuple[int, int]] = {}  # count, time of the last one
+        self._attempts: dict[str, tuple[list[str], int]] = {}  # the name of each, the time of the last one
 
-    def record_attempt(self, address: str) -> None:
+    def record_attempt(self, name: str, address: str) -> None:
         """Count an attempt before its password is checked. Raises Unauthenticated ``locked-out`` after ten."""
         source, now_ms = sign_in_attempts.normalize_source(address), self._clock.monotonic_ms()
-        count, last_ms = self._attempts.pop(source, (0, now_ms))
+        names, last_ms = self._attempts.pop(source, ([], now_ms))
         if now_ms >= last_ms + sign_in_attempts.LOCKOUT_MS:
-            count = 0
-        if count >= sign_in_attempts.MAX_ATTEMPTS:
-            self._attempts[source] = (count, last_ms)
+            names = []
+        if len(names) >= sign_in_attempts.MAX_ATTEMPTS:
+            self._attempts[source] = (names, last_ms)
             raise sign_in_attempts.lockout_error(last_ms + sign_in_attempts.LOCKOUT_MS - now_ms)
-        self._attempts[source] = (count + 1, now_ms)
+        self._attempts[source] = ([*names, name], now_ms)
         if len(self._attempts) > _MAX_TRACKED_SOURCES:
             del self._attempts[next(iter(self._attempts))]  # the one with the oldest attempt
 
-    def open(self, token_hash: str, owner: TokenOwner, address: str, password_hash: str, factor: str) -> None:
+    def clear_attempts(self, name: str, address: str) -> None:
+        """Forget the attempts for a name that has signed in. Those for other names stay: they may be guesses."""
+        source = sign_in_attempts.normalize_source(address)
+        if source in self._attempts:
+            names, last_ms = self._attempts[source]
+            self._attempts[source] = ([other for other in names if other != name], last_ms)
+
+    def open(self, token_hash: str, owner: TokenOwner, password_hash: str, factor: str) -> None:
         """Begin a session of 30 minutes after a correct password."""
-        self._attempts.pop(sign_in_attempts.normalize_source(address), None)
         now_ms = self._clock.monotonic_ms()
         self._sessions = {key: session for key, session in self._sessions.items() if session[1] > now_ms}
         viewer = msgspec.structs.replace(owner, role=Role.VIEWER)

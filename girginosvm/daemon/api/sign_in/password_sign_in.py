@@ -58,7 +58,7 @@ class PasswordSignIn:
         if not await self._verifier.verify(account, request.password, address) or account is None or account.disabled:
             raise self._failed(account, address)
         if no_quorum is not None:
-            return await self._open_read_only_session(account, account.role, request.code, address, no_quorum)
+            return await self._open_read_only_session(account, account.role, request.code, name, address, no_quorum)
         return await self.open_session(account, address, await self._use_code(account, request.code, name, address))
 
     async def open_session(self, account: Account, address: str, factor: str = "") -> Result:
@@ -111,7 +111,7 @@ class PasswordSignIn:
             if account is None:  # a user is created by the log
                 raise no_quorum
             role = role_of(provider.settings, identity.groups)
-            return await self._open_read_only_session(account, role, request.code, address, no_quorum)
+            return await self._open_read_only_session(account, role, request.code, attempted, address, no_quorum)
         await self._providers.require_role(provider, identity, address)
         factor = await self._use_code(account, request.code, attempted, address) if account else ""
         return await self._providers.open_session(provider, identity, address, attempted=attempted, factor=factor)
@@ -128,7 +128,7 @@ class PasswordSignIn:
                 raise NoQuorum("no-leader", phrase("sign-in is not possible: the cluster has no leader"))
             await context.propose(sessions.RecordSignInAttempt(email=name, address=address), node_actor(address))
         except NoQuorum as problem:
-            self.read_only_sessions.record_attempt(address)
+            self.read_only_sessions.record_attempt(name, address)
             return problem
         return None
 
@@ -149,7 +149,7 @@ class PasswordSignIn:
         return factor.id
 
     async def _open_read_only_session(
-        self, account: Account, role: Role | None, code: str, address: str, no_quorum: NoQuorum
+        self, account: Account, role: Role | None, code: str, attempted: str, address: str, no_quorum: NoQuorum
     ) -> Result:
         context = self._context
         # Replacing a one-time password and setting up a second factor both need a leader.
@@ -167,7 +167,8 @@ class PasswordSignIn:
         owner = tokens.TokenOwner(
             "session", account.id, account.email, Role.VIEWER, must_change=False, expires_at_ms=None
         )
-        self.read_only_sessions.open(digest(token), owner, address, account.password_hash, factor.id if factor else "")
+        self.read_only_sessions.clear_attempts(attempted, address)
+        self.read_only_sessions.open(digest(token), owner, account.password_hash, factor.id if factor else "")
         context.log.warning("sign-in.read-only", account=account.email, address=address)
         value = responses.Session(
             token=token,

@@ -54,5 +54,19 @@ async def test_wrong_passwords_are_limited_without_leader(isolated: SignIn) -> N
     assert (await isolated.login(EMAIL, address="192.0.2.99")).role == "viewer"
 
 
+async def test_sign_in_does_not_reset_the_guesses_at_another_account(isolated: SignIn) -> None:
+    for _ in range(9):
+        assert await isolated.error_code(isolated.login("one-time@example.net", "wrong")) == "sign-in-failed"
+        await isolated.login(EMAIL)
+    codes = [await isolated.error_code(isolated.login("one-time@example.net", "wrong")) for _ in range(2)]
+    assert codes == ["sign-in-failed", "locked-out"]
+
+
+async def test_sign_in_resets_the_users_own_mistakes(isolated: SignIn) -> None:
+    for _ in range(11):
+        assert await isolated.error_code(isolated.login(EMAIL, "wrong")) == "sign-in-failed"
+        await isolated.login(EMAIL)
+
+
 async def test_one_time_password_needs_leader(isolated: SignIn) -> None:
     assert await isolated.error_code(isolated.login("one-time@example.net")) == "no-leader"

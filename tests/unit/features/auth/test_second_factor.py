@@ -130,6 +130,13 @@ async def test_sign_in_without_a_leader_needs_a_code_of_the_app(jo: Enrolled) ->
     assert await jo.refusal(code) == "code-wrong"
 
 
+async def test_right_password_does_not_reset_wrong_codes_without_a_leader(jo: Enrolled) -> None:
+    jo.sign_in.has_leader = False
+    assert {await jo.refusal("1", address=f"192.0.2.{n + 10}") for n in range(MAX_FAILURES)} == {"code-wrong"}
+    assert await jo.refusal("") == "code-required"
+    assert await jo.refusal(jo.next_code()) == "locked-out"
+
+
 async def test_requirement_applies_to_open_sessions_of_its_roles(sign_in: SignIn) -> None:
     token = (await sign_in.login(EMAIL)).token
     for roles, is_required in ((("admin",), False), (("Operator", "admin"), True), (("none",), False)):

@@ -51,6 +51,13 @@ async def test_session_expires_after_eight_hours_or_the_set_length(portal, lengt
     assert not await is_signed_in(browser)
 
 
+async def test_open_session_keeps_its_end_when_the_length_is_shortened(portal):
+    browser = await signed_in(portal)
+    portal.engine.run(SetSignInSettings(session_length="2h"))
+    portal.engine.ahead_ms += 479 * MINUTE_MS
+    assert await is_signed_in(browser)
+
+
 async def test_password_fits_however_the_keyboard_sends_its_accents(portal):
     await add_user(portal, password="şişli güneş çiçeği yolu")
     assert (await sign_in(portal.visitor(), unicodedata.normalize("NFD", "şişli güneş çiçeği yolu"))).status == 200

@@ -38,7 +38,7 @@ export default {
   "this needs the module {module}, but {reason}": "bunun için {module} modülü gerekiyor, ancak {reason}",
   "it has no licence": "lisansı yok",
   "its licence expired on {day}": "lisansının süresi {day} tarihinde doldu",
-  "name at least one plan, image, network or destination": "en az bir plan, imaj, ağ ya da yedek hedefi belirtin",
+  "name at least one plan, image, network, destination or pool": "en az bir plan, imaj, ağ, yedek hedefi ya da havuz belirtin",
   "cannot offer the network {name}: only the project {project} may use it": "{name} ağı sunulamıyor: onu yalnızca {project} projesi kullanabilir",
   "{name} has no offer of its own for this customer": "{name} bu müşteriye özel olarak sunulmuyor",
   "{name} is not offered to all customers": "{name} tüm müşterilere sunulmuyor",

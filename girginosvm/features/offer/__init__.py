@@ -1,4 +1,4 @@
-"""Offers: the plans, images, networks and backup destinations that tenants may choose."""
+"""Offers: the plans, images, networks and backup destinations that tenants may choose, and the pool for their VMs."""
 
 from typing import Final
 
@@ -13,7 +13,16 @@ MANIFEST: Final = Feature(
     actions=(queries.ListOffers, commands.AddOffers, commands.RemoveOffers),
     schema=schema.CHANGES,
     admin_permissions=("offer.change",),
-    holdings=(Holding("offer", image=_WITH_OBJECT, network=_WITH_OBJECT, destination=_WITH_OBJECT, customer=Delete()),),
+    holdings=(
+        Holding(
+            "offer",
+            image=_WITH_OBJECT,
+            network=_WITH_OBJECT,
+            pool=_WITH_OBJECT,
+            destination=_WITH_OBJECT,
+            customer=Delete(),
+        ),
+    ),
     event_messages={
         "offer.added": "{kind} {name} is offered to all customers",
         "offer.added.customer": "{kind} {name} is offered to customer {customer}",

@@ -30,11 +30,14 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
     destinations: Annotated[
         _Names, field("A destination for tenants' backups.", resource="destination", flag="destination", separated=True)
     ] = ()
+    pools: Annotated[
+        _Names, field("The storage pool for tenants' new VMs.", resource="pool", flag="pool", separated=True)
+    ] = ()
     customer: Annotated[str, field("The customer; empty: all customers.", resource="customer", max_length=63)] = ""
 
     def validate(self) -> None:
         if not any(getattr(self, f"{kind}s") for kind in KINDS):
-            raise Invalid("body-invalid", phrase("name at least one plan, image, network or destination"))
+            raise Invalid("body-invalid", phrase("name at least one plan, image, network, destination or pool"))
 
     def objects(self, tx: Tx) -> Iterator[tuple[OfferKind, str, str]]:
         """Yield kind, ID and name of each object. Raises NotFound if one was deleted meanwhile."""
@@ -58,13 +61,13 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
     "POST /v1/offers",
     cli="offer add",
     permission="offer.change",
-    summary="Let tenants choose plans, images, networks or a backup destination",
+    summary="Let tenants choose plans, images, networks, a backup destination or a pool",
     audit="add offers",
     response=dict[str, int],
     levels=(3,),
     examples=(
         "girginosvm offer add --plan small,large --image almalinux-10 --network pub-eu",
-        "girginosvm offer add --destination s3-prod --customer acme",
+        "girginosvm offer add --destination s3-prod --pool fast --customer acme",
     ),
 )
 class AddOffers(_OfferCommand, frozen=True, kw_only=True):

@@ -12,14 +12,15 @@ from girginosvm.state.reader import Reader
 
 _OFFERS: Final = """
 SELECT offer.id, offer.created_index, offer.kind, ifnull(customer.name, '') AS customer,
-  coalesce(image.name, network.name, destination.name, object) AS name
+  coalesce(image.name, network.name, destination.name, pool.name, object) AS name
 FROM offer LEFT JOIN customer ON customer.id = offer.customer LEFT JOIN image ON image.id = object
   LEFT JOIN network ON network.id = object LEFT JOIN destination ON destination.id = object
+  LEFT JOIN pool ON pool.id = object
 WHERE ?1 = '' OR offer.customer IN ('', ?1)"""
 
 
 class Offer(msgspec.Struct, frozen=True, kw_only=True):
-    """A plan, image, network or backup destination that tenants may choose. ``customer`` is empty for all customers."""
+    """A plan, image, network, backup destination or pool for tenants. ``customer`` is empty for all customers."""
 
     id: str
     kind: OfferKind

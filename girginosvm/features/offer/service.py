@@ -7,7 +7,7 @@ from typing import Final, Literal, get_args
 from girginosvm.state.records import Database
 
 # Each kind is also the name of the table of its objects. The ID of a plan is its name.
-OfferKind = Literal["plan", "image", "network", "destination"]
+OfferKind = Literal["plan", "image", "network", "destination", "pool"]
 KINDS: Final[tuple[OfferKind, ...]] = get_args(OfferKind)
 
 

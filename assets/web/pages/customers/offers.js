@@ -9,7 +9,13 @@ import { customersTab } from "./customer_frame.js";
 
 await loadTexts("offers");
 
-const LISTS = { plan: "/v1/plans", image: "/v1/images", network: "/v1/networks", destination: "/v1/backup-destinations" };
+const LISTS = {
+  plan: "/v1/plans",
+  image: "/v1/images",
+  network: "/v1/networks",
+  destination: "/v1/backup-destinations",
+  pool: "/v1/pools",
+};
 
 /** The choices of all objects that can be offered: ["plans NAME", text]. */
 async function loadChoices() {

@@ -13,6 +13,7 @@ from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import GrowDisk
+from girginosvm.features.offer.service import offered
 from girginosvm.features.self_service import limits, ownership
 from girginosvm.features.self_service.routes.common import (
     OwnProject,
@@ -56,6 +57,7 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
             plan=self.plan,
             image=self.image,
             network=network.id,
+            pool=next(iter(offered(reader, "pool", tenant.customer)), "default"),
             ssh_keys=checked_keys(self.ssh_keys),
             user_data=self.user_data,
         )

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from girginosvm.core.parsing.units import GIB
 from girginosvm.daemon.tenants.call import Call
 from girginosvm.features.customer.project_commands import CreateProject
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.metrics.requests import LoadHistory
+from girginosvm.features.offer.commands import AddOffers
+from girginosvm.features.offer.queries import ListOffers
+from girginosvm.features.storage.commands import AddPool, RemovePool, ReportPool
+from tests.support.feature_engine import NODE
 from tests.support.self_service import Hosting
 
 ORDER = {"name": "new", "plan": "acme-plan", "image": "acme-image"}
@@ -30,6 +35,23 @@ async def test_name_is_ambiguous_only_within_the_customer(hosting: Hosting) -> N
     hosting.add_vm("acme-vm", "staging")
     assert (await hosting.ada.send("POST", "/v1/vms/acme-vm/stop", {})).code == "vm-ambiguous"
     assert (await hosting.get(f"/v1/vms/{hosting.vm}"))["project"] == "acme"
+
+
+async def test_new_vm_is_in_the_pool_that_is_offered_to_its_customer(hosting: Hosting) -> None:
+    async def pool_of_new_vm(name: str) -> str:
+        await hosting.ada.send("POST", "/v1/vms", ORDER | {"name": name})
+        return str(hosting.engine.rows("SELECT pool FROM vm_disk WHERE vm = ?", hosting.id("vm", name))[0]["pool"])
+
+    space = {"capacity_bytes": 100 * GIB, "free_bytes": 100 * GIB, "allocated_bytes": 0}
+    for name, customer in (("theirs", hosting.beta), ("shared", ""), ("fast", hosting.acme), ("gone", "")):
+        pool = hosting.run(AddPool(name=name, path=f"/srv/{name}"))["pool"]
+        hosting.run(ReportPool(pool=pool, node=NODE, **space))
+        hosting.run(AddOffers(pools=(pool,), customer=customer))
+        if name != "gone":
+            assert await pool_of_new_vm(name) == hosting.id("pool", "default" if name == "theirs" else name)
+    hosting.run(RemovePool(pool=pool))
+    offers = ListOffers(customer=hosting.acme).fetch(hosting.engine.reader).items
+    assert {offer.name for offer in offers if offer.kind == "pool"} == {"shared", "fast"}
 
 
 async def test_wrong_input_is_refused_with_its_field(hosting: Hosting) -> None:

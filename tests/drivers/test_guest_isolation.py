@@ -25,6 +25,7 @@ pytestmark = pytest.mark.host
         scenarios.management_ports_are_closed_at_every_address_of_another_node,
         scenarios.guest_cannot_probe_for_the_ipv6_address_of_another,
         scenarios.guest_behind_nat_reaches_no_link_local_address,
+        scenarios.vpc_of_a_customer_reaches_neither_nodes_nor_private_networks,
         scenarios.invalid_packet_does_not_leave_with_a_private_address,
         scenarios.routed_vm_on_another_node_is_reached_although_hosts_drop_invalid_packets,
         scenarios.large_packets_pass_locked_firewalls,

@@ -13,7 +13,11 @@ from ipaddress import IPv6Address
 
 import msgspec
 
+from girginosvm.features.customer.commands import CreateCustomer
+from girginosvm.features.customer.project_commands import ChangeProject
+from girginosvm.features.firewall.api_access import AllowApiAccess
 from girginosvm.features.firewall.commands import SetFirewall
+from girginosvm.features.membership.commands import ReportMember
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.network.vpc import CreateVpc
 from girginosvm.features.node.commands import ReportNode
@@ -191,6 +195,36 @@ def guest_behind_nat_reaches_no_link_local_address(lab):
     assert not reaching, f"guests of {reaching} reach link-local addresses"
 
 
+def vpc_of_a_customer_reaches_neither_nodes_nor_private_networks(lab):
+    second, witness = lab.nodes[1], "198.51.100.30"
+    private = ("10.1.1.1", "172.31.1.1", "192.168.1.1", "100.64.1.1")
+    lab.outside.ip(*(f"address add {address}/32 dev switch" for address in (witness, *private)))
+    member = "0190aaaa-0000-7000-8000-00000000000f"
+    fields = {"name": "w", "address": f"{witness}:1995", "api": f"{witness}:1996", "witness": True}
+    lab.engine.run(ReportMember(member=member, **fields), node=member)
+    lab.run(CreateCustomer(name="shop", email="shop@example.net"))
+    vpc = add_vpc(lab, "shop", project="shop")
+    guest, neighbour = (lab.create_guest(vpc, node, project="shop") for node in (0, 1))
+    of_operator = lab.create_guest(add_vpc(lab))
+    targets = {second.address: second, **dict.fromkeys((witness, *private), lab.outside)}
+    for address, server in targets.items():
+        of_operator.seen_as(server, address, 22)
+    assert [address for address, server in targets.items() if not guest.is_blocked(server, address, 22)] == []
+    ipmi, name_server = udp(lab.outside, 623), udp(lab.outside, 53)
+    for port in (623, 53):
+        udp(guest, 0).sendto(b"question", (private[0], port))
+    assert (name_server.recv(100), received(ipmi)) == (b"question", b"")
+    assert guest.seen_as(lab.outside, OUTSIDE, 22) == guest.node.address
+    assert guest.seen_as(neighbour, neighbour.address, 22) == guest.address
+    guest.seen_as(second, second.address, 1998)
+    assert guest.is_blocked(lab.outside, private[0], 1998)
+    assert guest.is_blocked(second, second.address, 1996)
+    lab.run(AllowApiAccess(vm=guest.id))
+    guest.seen_as(second, second.address, 1996)
+    lab.run(ChangeProject(project=lab.engine.rows("SELECT id FROM project WHERE name = 'shop'")[0]["id"], customer=""))
+    guest.seen_as(second, second.address, 22)
+
+
 def invalid_packet_does_not_leave_with_a_private_address(lab):
     guests = {"default": lab.create_guest(default_network(lab)), "a VPC": lab.create_guest(add_vpc(lab))}
     late_fin = bytes.fromhex("13880050 00000001 00000001 5011ffff 00000000")
@@ -245,6 +279,7 @@ def node_accepts_connections_when_a_guest_has_filled_the_table(lab):
 
 
 WITH_TWO_NODES = (
+    vpc_of_a_customer_reaches_neither_nodes_nor_private_networks,
     guest_behind_nat_gets_no_frames_of_a_vpc,
     busy_connection_of_locked_vm_survives_a_migration_and_the_way_back,
     management_ports_are_closed_at_every_address_of_another_node,

@@ -75,6 +75,7 @@ class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
     """What a network needs on a host besides its bridge. ``number`` is unique in the cluster, from 1 to 65535.
 
     ``absent`` are the interfaces of this node's VMs that no guest here has. They are not among the ``endpoints``.
+    ``is_restricted``: the gateway of this VPC leads neither to nodes nor to private addresses.
     """
 
     bridge: str
@@ -86,17 +87,23 @@ class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
     gateways: tuple[str, ...] = ()
     endpoints: tuple[Endpoint, ...] = ()
     absent: tuple[Endpoint, ...] = ()
+    is_restricted: bool = False
 
 
 class RoutingSpec(msgspec.Struct, frozen=True):
     """All such networks. ``address`` is this node's, ``nodes`` has those of the others. An empty ``uplink`` means the
-    device of the default route. ``forwarded``: all bridges whose packets the host routes."""
+    device of the default route. ``forwarded``: all bridges whose packets the host routes.
+
+    ``closed_addresses`` are all those of nodes and witnesses. Restricted VPCs reach only the TCP ``open_ports`` there.
+    """
 
     networks: tuple[NetworkSpec, ...] = ()
     uplink: str = ""
     address: str = ""
     nodes: tuple[str, ...] = ()
     forwarded: tuple[str, ...] = ()
+    closed_addresses: tuple[str, ...] = ()
+    open_ports: tuple[int, ...] = ()
 
 
 class TapSpec(msgspec.Struct, frozen=True):

@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.host.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec, TapSpec
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.context import NodeContext
+from girginosvm.features.customer.service import customer_of_project
 from girginosvm.features.network.definition import bridge_spec, network_spec
 from girginosvm.features.network.ipv6 import guest_address
 from girginosvm.features.network.node_addresses import all_node_addresses, member_endpoints
@@ -19,6 +20,8 @@ from girginosvm.state.reader import Reader
 _ALL_ADDRESSES_LEVEL = 3
 # From this feature level on, nodes report the networks that they cannot set up.
 _PROBLEM_REPORTS_LEVEL: Final = 2
+# From this feature level on, projects can belong to customers.
+_CUSTOMERS_LEVEL: Final = 3
 
 
 class DesiredNetworks(msgspec.Struct, frozen=True):
@@ -57,12 +60,18 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
     networks = list({network.bridge: network for network in networks}.values())  # those on one bridge need the same
     addresses = _node_addresses(reader) | {context.node: ""}
     specs = [
-        msgspec.structs.replace(spec, endpoints=_endpoints(reader, network, addresses))
+        msgspec.structs.replace(
+            spec, endpoints=_endpoints(reader, network, addresses), is_restricted=_is_vpc_of_customer(reader, network)
+        )
         for network in networks
         if (spec := network_spec(network))
     ]
     forwarded = tuple(network.bridge for network in networks if network.kind != "bridge")
     routing = msgspec.structs.replace(empty_routing(reader, context), networks=tuple(specs), forwarded=forwarded)
+    if any(spec.is_restricted for spec in specs):
+        management, _ = load_management(reader, context)  # its rules decide which guests reach the API
+        ports = (*management.api_ports, context.settings.portal_port)
+        routing = msgspec.structs.replace(routing, closed_addresses=management.addresses, open_ports=ports)
     nics = interfaces(reader, "vm.node = ?", context.node)
     taps = tuple(TapSpec(nic.tap, nic.mac, nic.network.bridge, nic.network.mtu) for nic in nics)
     return DesiredNetworks(tuple(map(bridge_spec, networks)), routing, bridges, reported, taps)
@@ -73,6 +82,11 @@ def empty_routing(reader: Reader, context: NodeContext) -> RoutingSpec:
     addresses = _node_addresses(reader)
     own = addresses.pop(context.node, "")
     return RoutingSpec((), context.settings.uplink, own, tuple(addresses.values()))
+
+
+def _is_vpc_of_customer(reader: Reader, network: Network) -> bool:
+    has_customers = reader.level >= _CUSTOMERS_LEVEL
+    return has_customers and network.kind == "vpc" and customer_of_project(reader, network.project) is not None
 
 
 def _node_addresses(reader: Reader) -> dict[str, str]:

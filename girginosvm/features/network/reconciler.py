@@ -39,6 +39,7 @@ class NetworkReconciler:
         "center",
         "replication_address",
         "api_access",
+        "project",
     )
     resync_s = 15.0
 

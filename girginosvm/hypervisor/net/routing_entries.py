@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from girginosvm.core.host.network_types import (
     GATEWAY_MAC,
@@ -22,6 +22,9 @@ from girginosvm.core.host.networks import eui64_address
 from girginosvm.hypervisor.conntrack import masquerading
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, hook, one_of
+
+# The addresses for private networks (RFC 1918) and for those inside of providers (RFC 6598).
+_PRIVATE: Final = "{ 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16 }"
 
 
 class Entry(NamedTuple):
@@ -170,10 +173,25 @@ def _vpc_isolation_chains(spec: RoutingSpec, vpcs: list[NetworkSpec]) -> str:
         f"{from_vpc} meta mark & {marks.VPC:#x} == 0 drop",
         f"{from_vpc} ct state invalid drop",  # it would leave with its private address
         f"{from_vpc} ip daddr 169.254.0.0/16 drop",
+        *_restriction_rules(spec, [network for network in vpcs if network.is_restricted]),
     ]
     # With br_netfilter, the rule of a NAT network with the same addresses would apply to bridged packets.
     no_nat = chain("inside", [hook("postrouting", 90, "nat"), f"oifname {bridges} snat ip to ip saddr"])
     return no_nat + chain("input", [*to_host, f"udp dport {VXLAN_PORT} drop"]) + chain("forward", forwarding)
+
+
+def _restriction_rules(spec: RoutingSpec, vpcs: list[NetworkSpec]) -> list[str]:
+    """Return the last rules of the chain ``forward``. They cover IPv4, since nothing else leaves a VPC."""
+    if not vpcs:
+        return []
+    leaving = "iifname " + one_of(f'"{network.bridge}"' for network in vpcs)
+    # Guests use the name servers of their node, which often have private addresses.
+    rules = [f"{leaving} meta l4proto {{ tcp, udp }} th dport 53 accept"]
+    if nodes := [text for text in spec.closed_addresses if ":" not in text]:
+        to_nodes = f"{leaving} ip daddr {one_of(nodes)}"
+        rules += [f"{to_nodes} tcp dport {one_of(spec.open_ports)} accept"] if spec.open_ports else []
+        rules.append(f"{to_nodes} drop")
+    return [*rules, f"{leaving} ip daddr {_PRIVATE} drop"]
 
 
 def _vpc_gateway_chains(vpcs: list[NetworkSpec]) -> tuple[str, str]:

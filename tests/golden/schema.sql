@@ -1257,6 +1257,12 @@ CREATE TRIGGER usage_vm_option_deleted AFTER DELETE ON vm_option WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
+  UPDATE vm SET ssh_keys = '[]', user_data = '' WHERE id = old.vm;
+  DELETE FROM user_data_draft WHERE vm = old.vm;
+  UPDATE vm_task SET task = json_remove(task, '$.ssh_keys')
+    WHERE vm = old.vm AND kind IN ('vm.rebuild', 'vm.replicated-rebuild');
+END;
 CREATE TABLE vm_owner (
   vm TEXT PRIMARY KEY, customer TEXT NOT NULL, since_index INTEGER NOT NULL DEFAULT 0,
   since_ms INTEGER NOT NULL DEFAULT 0

@@ -5,6 +5,8 @@ from typing import Final
 from girginosvm.core.registry import SchemaChange
 
 # A row outlives its VM, so that tenants can read how the deletion has ended. It goes when the event of that is pruned.
+# A VM that leaves a customer loses its SSH keys and user-data: a rebuild, a clone or a restored copy would otherwise
+# let that customer in, and show its secrets to the next one.
 CHANGES: Final = (
     SchemaChange(
         1,
@@ -29,6 +31,12 @@ CREATE TRIGGER owner_project_moved AFTER UPDATE OF customer ON project WHEN new.
   DELETE FROM vm_owner WHERE vm IN (SELECT id FROM vm WHERE project = new.name);
   INSERT INTO vm_owner (vm, customer) SELECT id, new.customer FROM vm
     WHERE project = new.name AND new.customer IS NOT NULL;
+END;
+CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
+  UPDATE vm SET ssh_keys = '[]', user_data = '' WHERE id = old.vm;
+  DELETE FROM user_data_draft WHERE vm = old.vm;
+  UPDATE vm_task SET task = json_remove(task, '$.ssh_keys')
+    WHERE vm = old.vm AND kind IN ('vm.rebuild', 'vm.replicated-rebuild');
 END;
 CREATE TRIGGER owner_history_pruned AFTER DELETE ON event WHEN old.kind = 'vm.destroyed' BEGIN
   DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);

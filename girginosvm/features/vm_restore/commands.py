@@ -12,8 +12,10 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm_backup.records import find_backup
 from girginosvm.features.vm_backup.service import BackupRef
 from girginosvm.features.vm_restore.new_vm import LiveTask, NewVmTask
+from girginosvm.features.vm_restore.ownership import may_inherit_login
 from girginosvm.features.vm_restore.request import RestoreRequest, RestoreStarted
 from girginosvm.features.vm_restore.service import start_restore
 from girginosvm.features.vm_restore.task import RestoreTask
@@ -149,7 +151,8 @@ class ReportRestoredDisks(Command, frozen=True, kw_only=True):
         if not isinstance(task, RestoreTask):
             raise tasks.task_ended(self.vm)
         tasks.update_task(tx, self.vm, replace(task, has_disks=True))
-        if isinstance(task, NewVmTask):
+        backup, project = find_backup(tx, task.backup), get_vm(tx, self.vm).project
+        if isinstance(task, NewVmTask) and (backup is None or may_inherit_login(tx, backup, project)):
             rows.update_vm(tx, self.vm, user_data=self.user_data)
         if isinstance(task, LiveTask):
             task.start_guest(tx, get_vm(tx, self.vm))

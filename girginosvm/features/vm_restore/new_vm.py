@@ -29,6 +29,7 @@ from girginosvm.features.vm_backup.manifest import SavedNic, VmSpec
 from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.features.vm_backup.vm_spec import saved_nics
 from girginosvm.features.vm_restore.new_vm_plan import NewVmPlan, placement_inputs, plan_new_vm
+from girginosvm.features.vm_restore.ownership import may_inherit_login
 from girginosvm.features.vm_restore.request import RestoreRequest, has_same_interfaces, new_disks, with_network_reset
 from girginosvm.features.vm_restore.task import RestoreTask
 from girginosvm.state.records import Database
@@ -83,6 +84,8 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     plan = plan_new_vm(tx, backup, request)
     spec = plan.spec
     check_project(tx, spec.project)
+    if not may_inherit_login(tx, backup, spec.project):
+        spec = replace(spec, ssh_keys=())
     vm, generation = tx.new_id(), 1
     if plan.returns:
         expected_vms.take_over(tx, spec.id)

@@ -1,0 +1,87 @@
+"""A VM that goes to another customer gives the former one no way in, and the new one nothing of the former."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from girginosvm.features.customer.project_commands import ChangeProject, CreateProject
+from girginosvm.features.guest.cloud_init import SetUserData
+from girginosvm.features.guest.rebuild import RebuildVm
+from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.offer.commands import AddOffers
+from girginosvm.features.vm_restore.commands import ReportRestoredDisks
+from tests.support.feature_engine import NODE
+from tests.support.self_service import SSH_KEY, Hosting
+
+USER_DATA = "sealed user-data"
+LOGIN, NO_LOGIN = ([SSH_KEY], USER_DATA), ([], "")
+
+
+def add_gift(hosting: Hosting, project: str = "beta") -> str:
+    return hosting.add_vm("gift", project, image=hosting.own["image-id"], ssh_keys=(SSH_KEY,), user_data=USER_DATA)
+
+
+def login_of(hosting: Hosting, vm: str) -> tuple[list[str], str]:
+    row = hosting.row(vm)
+    return json.loads(row["ssh_keys"]), row["user_data"]
+
+
+def hand_over_project(hosting: Hosting) -> None:
+    hosting.run(ChangeProject(project=hosting.foreign["project-id"], customer=hosting.acme))
+
+
+async def rebuild(hosting: Hosting, vm: str) -> None:
+    answer = await hosting.ada.send("POST", f"/v1/vms/{vm}/rebuild", {"confirm": True})
+    assert answer.status == 202, answer.text
+    hosting.finish_task(vm)
+
+
+@pytest.mark.parametrize("way", ["vm", "project", "detour"])
+async def test_rebuild_has_no_keys_or_user_data_of_the_former_customer(hosting: Hosting, way: str) -> None:
+    vm = add_gift(hosting)
+    hosting.run(SetUserData(vm=vm, user_data="sealed draft"))
+    if way == "project":
+        hand_over_project(hosting)
+    else:
+        for project in ("default", "acme") if way == "detour" else ("acme",):
+            hosting.run(ChangeVm(vm=vm, project=project))
+    assert login_of(hosting, vm) == NO_LOGIN
+    await rebuild(hosting, vm)
+    assert login_of(hosting, vm) == NO_LOGIN
+
+
+async def test_rebuild_that_runs_during_the_move_loses_its_keys(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    hosting.run(RebuildVm(vm=vm, ssh_keys=(SSH_KEY,), confirm=True))
+    hosting.run(ChangeVm(vm=vm, project="acme"))
+    hosting.finish_task(vm)
+    assert login_of(hosting, vm) == NO_LOGIN
+
+
+async def test_keys_and_user_data_stay_unless_the_vm_leaves_a_customer(hosting: Hosting) -> None:
+    hosting.run(CreateProject(name="staging", customer=hosting.acme))
+    vm = add_gift(hosting, "default")
+    for project in ("acme", "staging"):
+        hosting.run(ChangeVm(vm=vm, project=project))
+    await rebuild(hosting, vm)
+    assert login_of(hosting, vm) == LOGIN
+
+
+@pytest.mark.parametrize("moved", ["nothing", "project", "copy"])
+async def test_copy_from_a_backup_has_keys_and_user_data_only_for_the_same_customer(
+    hosting: Hosting, moved: str
+) -> None:
+    hosting.run(AddOffers(networks=(hosting.own["network-id"],)))
+    options = {"network": hosting.own["network-id"], "ssh_keys": (SSH_KEY,), "user_data": USER_DATA}
+    backup = hosting.back_up(hosting.add_vm("gift", "beta", **options))
+    if moved == "project":
+        hand_over_project(hosting)
+    client = hosting.ada if moved == "project" else hosting.bob
+    copy = (await client.send("POST", f"/v1/backups/{backup}/restore", {"name": "copy"})).json["vm"]
+    if moved == "copy":
+        hosting.run(ChangeVm(vm=copy, project="acme"))
+    (task,) = hosting.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", copy)
+    hosting.run(ReportRestoredDisks(vm=copy, node=NODE, task=task["created_index"], user_data=USER_DATA))
+    assert login_of(hosting, copy) == (LOGIN if moved == "nothing" else NO_LOGIN)

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import msgspec
 
+from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
@@ -20,6 +21,7 @@ from girginosvm.features.image import service as images
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.disks import has_backing
+from girginosvm.features.snapshot.service import leave_in_disks
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
@@ -30,6 +32,12 @@ from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+@since(level=3)
+def _drop_snapshots(tx: Tx, vm: Vm) -> None:
+    leave_in_disks(tx, vm)
 
 
 class RebuildTask(tasks.Task, frozen=True, kw_only=True):
@@ -56,6 +64,7 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         old = disks_of(tx, vm.id)[0]
+        _drop_snapshots(tx, vm)
         rows.release_disk(tx, vm, old, purge=self.purge)
         rows.insert_disk(tx, self._new_disk(old))
         self._install(tx, vm)
@@ -126,7 +135,8 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         parse_authorized_keys(self.ssh_keys)
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm, phrase("be rebuilt"))
+        # A tenant gets here only with snapshots of an earlier owner, which it can neither see nor delete.
+        row = get_changeable_vm(tx, self.vm, phrase("be rebuilt"), drops_snapshots=tx.actor.kind == TENANT_KIND)
         if not self.confirm:
             raise SafetyCheckFailed(
                 "confirm-missing", phrase("this replaces the system of VM {name}", name=row.name), hint="--confirm"

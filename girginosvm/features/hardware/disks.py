@@ -32,11 +32,12 @@ Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", un
 Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
 
 
-def get_changeable_vm(tx: Tx, vm: str, what: Message) -> Vm:
+def get_changeable_vm(tx: Tx, vm: str, what: Message, *, drops_snapshots: bool = False) -> Vm:
     """Return a VM whose disks can be changed. Otherwise ``what`` completes "the VM cannot ..." in the error."""
     row = tasks.get_own_vm(tx, vm)
     _require_changeable_copies(tx, row, what)
-    require_no_snapshots(tx, row, what)
+    if not drops_snapshots:
+        require_no_snapshots(tx, row, what)
     return row
 
 

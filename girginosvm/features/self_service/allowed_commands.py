@@ -32,6 +32,7 @@ from girginosvm.features.offer.service import OfferKind, is_offered
 from girginosvm.features.reverse_dns.commands import SetReverseName
 from girginosvm.features.self_service import limits, ownership
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
+from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.tenant.credentials import read_only_error
 from girginosvm.features.tenant.second_factor_commands import CountTenantCode
 from girginosvm.features.tenant.session_commands import OpenTenantSession
@@ -145,6 +146,26 @@ def _check_creation(tx: Tx, customer: Customer, command: CreateVm) -> None:
 def _check_rebuild(tx: Tx, customer: Customer, command: RebuildVm) -> None:
     if command.image:
         _require_offer(tx, customer, "image", command.image)
+    if ownership.own_snapshots(tx, command.vm):
+        raise Conflict(
+            "vm-has-snapshots", phrase("the snapshots of the VM prevent this; delete those that you do not need")
+        )
+    if len(disks_of(tx, command.vm)) > 1:
+        _require_no_hidden_snapshots(tx, command.vm)
+
+
+def _require_no_hidden_snapshots(tx: Tx, vm: str) -> None:
+    """The usual error would ask the tenant to delete snapshots that it cannot see."""
+    if len(snapshots_of(tx, vm)) > len(ownership.own_snapshots(tx, vm)):
+        raise _provider_only()
+
+
+def _check_snapshot(tx: Tx, customer: Customer, command: RevertSnapshot | DeleteSnapshot) -> None:
+    ownership.get_own_snapshot(tx, command.vm, command.snapshot)
+
+
+def _prepare_new_snapshot(tx: Tx, customer: Customer, command: CreateSnapshot) -> None:
+    ownership.free_snapshot_name(tx, command.vm, command.name)
 
 
 def _check_change(tx: Tx, customer: Customer, command: ChangeVm) -> None:
@@ -162,6 +183,7 @@ def _check_change(tx: Tx, customer: Customer, command: ChangeVm) -> None:
 
 def _check_growth(tx: Tx, customer: Customer, command: GrowDisk) -> None:
     _require_self_service(tx, customer, command)
+    _require_no_hidden_snapshots(tx, command.vm)
     if command.size_gb > limits.plan_disk_gb(tx, command.vm):
         raise _provider_only()
 
@@ -224,9 +246,9 @@ RULES: Final[dict[type[Command], _Rule]] = {
     CreateVm: _Rule("name project plan image network pool ssh_keys user_data", _check_creation),
     GrowDisk: _Rule("vm size_gb", _check_growth),
     DestroyVm: _Rule("vm purge force", _require_self_service),
-    CreateSnapshot: _Rule("vm name note"),
-    RevertSnapshot: _Rule("vm snapshot memory"),
-    DeleteSnapshot: _Rule("vm snapshot"),
+    CreateSnapshot: _Rule("vm name note", _prepare_new_snapshot),
+    RevertSnapshot: _Rule("vm snapshot memory", _check_snapshot),
+    DeleteSnapshot: _Rule("vm snapshot", _check_snapshot),
     RunVmBackup: _Rule("vm destination", _check_backup),
     RestoreBackup: _Rule("backup name replace purge start", _check_restore),
     RemoveVmBackup: _Rule("backup", _check_backup_removal),

@@ -5,9 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.action import Command
+from girginosvm.core.errors import NotFound
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.service import OF_CUSTOMER
 from girginosvm.features.network.records import Network
 from girginosvm.features.offer.service import offered
+from girginosvm.features.snapshot.records import StoredSnapshot
+from girginosvm.features.snapshot.service import append_id_to_name, snapshots_of
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -28,6 +33,26 @@ def owns_project(db: Database, customer: str, project: str) -> bool:
 def owns_vm(db: Database, customer: str, vm: str) -> bool:
     """Return whether the VM with this ID exists and belongs to a customer."""
     return db.one(f"SELECT 1 FROM vm WHERE id = ? AND {OF_CUSTOMER}", (vm, customer)) is not None
+
+
+def own_snapshots(db: Reader | Tx, vm: str) -> list[StoredSnapshot]:
+    """Return the snapshots that a VM has got since it belongs to its customer, the oldest first."""
+    since_index = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (vm,))
+    return [row for row in snapshots_of(db, vm) if since_index is not None and row.created_index >= since_index]
+
+
+def get_own_snapshot(db: Reader | Tx, vm: str, name: str) -> StoredSnapshot:
+    """Return a snapshot of the VM's present customer by its name or ID. Raises NotFound ``snapshot-missing``."""
+    for row in own_snapshots(db, vm):
+        if name in (row.name, row.id):
+            return row
+    raise NotFound("snapshot-missing", phrase("there is no such snapshot"))
+
+
+def free_snapshot_name(tx: Tx, vm: str, name: str) -> None:
+    """Rename the snapshot with this name if it is hidden from the VM's customer, who can then use the name."""
+    if all(row.name != name for row in own_snapshots(tx, vm)):
+        append_id_to_name(tx, vm, name)
 
 
 def vpcs_of(db: Database, customer: str) -> list[Network]:

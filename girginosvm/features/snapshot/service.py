@@ -62,6 +62,12 @@ def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> N
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
 
 
+def append_id_to_name(tx: Tx, vm: str, name: str) -> None:
+    """Rename the snapshot of a VM that has this name, if there is one, by appending the end of its ID."""
+    sql = "UPDATE snapshot SET name = substr(name, 1, 54) || '-' || substr(id, -8) WHERE vm = ? AND name = ?"
+    tx.execute(sql, (vm, name))
+
+
 def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
     """List a snapshot that a node could not delete after a task, so that a user can. Its memory is never loaded."""
     leftover = ImportedSnapshot(

@@ -9,6 +9,7 @@ from girginosvm.core.fields import IMAGE_NAME_PATTERN, field
 from girginosvm.core.tenant_actions import TenantCommand, TenantQuery, tenant_action
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.self_service import responses
+from girginosvm.features.self_service.ownership import get_own_snapshot, own_snapshots
 from girginosvm.features.self_service.routes.common import (
     Confirm,
     OwnVm,
@@ -16,7 +17,6 @@ from girginosvm.features.self_service.routes.common import (
     vm_change,
 )
 from girginosvm.features.snapshot.commands import MAX_SNAPSHOTS, CreateSnapshot, DeleteSnapshot, RevertSnapshot
-from girginosvm.features.snapshot.service import get_snapshot, snapshots_of
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 
@@ -36,7 +36,7 @@ class ListOwnSnapshots(TenantQuery, frozen=True, kw_only=True):
             responses.Snapshot(
                 id=row.id, name=row.name, note=row.note, scheduled=bool(row.schedule), created_at=rfc3339(row.at_ms)
             )
-            for row in snapshots_of(reader, self.vm)
+            for row in own_snapshots(reader, self.vm)
         ]
         return responses.Snapshots(items, MAX_SNAPSHOTS)
 
@@ -70,7 +70,7 @@ class RevertOwnSnapshot(TenantCommand, frozen=True, kw_only=True):
     confirm: Confirm = False
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
-        snapshot = get_snapshot(reader, self.vm, self.snapshot)
+        snapshot = get_own_snapshot(reader, self.vm, self.snapshot)
         require_confirmation(self.confirm)
         return RevertSnapshot(vm=self.vm, snapshot=snapshot.id, memory=False)
 
@@ -83,7 +83,7 @@ class DeleteOwnSnapshot(TenantCommand, frozen=True, kw_only=True):
     snapshot: _Snapshot
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
-        return DeleteSnapshot(vm=self.vm, snapshot=get_snapshot(reader, self.vm, self.snapshot).id)
+        return DeleteSnapshot(vm=self.vm, snapshot=get_own_snapshot(reader, self.vm, self.snapshot).id)
 
 
 ACTIONS: Final = (ListOwnSnapshots, CreateOwnSnapshot, RevertOwnSnapshot, DeleteOwnSnapshot)

@@ -6,11 +6,14 @@ import json
 
 import pytest
 
+from girginosvm.core.errors import NotFound
 from girginosvm.features.customer.project_commands import ChangeProject, CreateProject
 from girginosvm.features.guest.cloud_init import SetUserData
 from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.hardware.disks import AddDisk
 from girginosvm.features.offer.commands import AddOffers
+from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.vm_restore.commands import ReportRestoredDisks
 from tests.support.feature_engine import NODE
 from tests.support.self_service import SSH_KEY, Hosting
@@ -85,3 +88,53 @@ async def test_copy_from_a_backup_has_keys_and_user_data_only_for_the_same_custo
     (task,) = hosting.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", copy)
     hosting.run(ReportRestoredDisks(vm=copy, node=NODE, task=task["created_index"], user_data=USER_DATA))
     assert login_of(hosting, copy) == (LOGIN if moved == "nothing" else NO_LOGIN)
+
+
+def give_with_snapshot(hosting: Hosting, vm: str) -> str:
+    """Give a VM of beta to acme, and return the ID of its snapshot ``old``."""
+    hosting.run(CreateSnapshot(vm=vm, name="old"))
+    hosting.finish_task(vm, consistency="crash", allocated_bytes=0)
+    hosting.run(ChangeVm(vm=vm, project="acme"))
+    return hosting.id("snapshot", "old")
+
+
+async def test_snapshots_of_the_former_customer_answer_like_missing_ones(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    snapshot = give_with_snapshot(hosting, vm)
+    assert (await hosting.get("/v1/vms/gift/snapshots"))["items"] == []
+    for method, end, body in (("POST", "/revert", {"confirm": True}), ("POST", "/revert", {}), ("DELETE", "", {})):
+        answers = [
+            await hosting.ada.send(method, f"/v1/vms/gift/snapshots/{name}{end}", body)
+            for name in ("never", "old", snapshot)
+        ]
+        assert {(each.code, each.json["detail"]) for each in answers} == {
+            ("snapshot-missing", answers[0].json["detail"])
+        }
+    for kind in (RevertSnapshot, DeleteSnapshot):
+        with pytest.raises(NotFound, match="snapshot"):
+            hosting.run(kind(vm=vm, snapshot=snapshot), actor=hosting.actor_of(hosting.ada, hosting.acme))
+
+
+async def test_name_of_a_hidden_snapshot_is_free(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    give_with_snapshot(hosting, vm)
+    assert (await hosting.ada.send("POST", "/v1/vms/gift/snapshots", {"name": "old", "note": "mine"})).status == 202
+    hosting.finish_task(vm, consistency="crash", allocated_bytes=0)
+    assert [each["note"] for each in (await hosting.get("/v1/vms/gift/snapshots"))["items"]] == ["mine"]
+    assert (await hosting.ada.send("POST", "/v1/vms/gift/rebuild", {"confirm": True})).code == "vm-has-snapshots"
+    assert len(hosting.engine.rows("SELECT 1 FROM snapshot WHERE vm = ?", vm)) == 2
+
+
+async def test_hidden_snapshots_go_with_the_disk_in_a_rebuild(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    give_with_snapshot(hosting, vm)
+    await rebuild(hosting, vm)
+    assert hosting.engine.rows("SELECT 1 FROM snapshot WHERE vm = ?", vm) == []
+
+
+async def test_hidden_snapshots_of_several_disks_need_the_provider(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    hosting.run(AddDisk(vm=vm, size_gb=1))
+    hosting.finish_task(vm)
+    give_with_snapshot(hosting, vm)
+    assert (await hosting.ada.send("POST", "/v1/vms/gift/rebuild", {"confirm": True})).code == "provider-only"

@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
+from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
@@ -13,7 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.vm_external_ids import require_free_external_id
 from girginosvm.features.disk_change.service import require_reachable_standby
 from girginosvm.features.hardware import legacy
-from girginosvm.features.hardware.plan_change import rebook
+from girginosvm.features.hardware.plan_change import limits_of_provider, rebook
 from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.features.image import service as images
 from girginosvm.features.node import service as nodes
@@ -264,6 +265,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
                 hint=phrase("add --iso IMAGE"),
             )
         limits = {name: value for name in _LIMITS if (value := getattr(self, name)) is not None}
+        if plan and tx.actor.kind == TENANT_KIND:
+            limits = limits_of_provider(tx, options, plan)
         return msgspec.structs.replace(
             options,
             **{name: value for name in ("plan", "secure_boot", "tpm") if (value := getattr(self, name)) is not None},

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import msgspec
+from msgspec.structs import asdict
 
+from girginosvm.core.host.host_types import Limits
 from girginosvm.core.host.tuning_types import Pinning
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.pinning.allocation import Demand
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.vm.capacity import require_capacity
+from girginosvm.features.vm.options import VmOptions
 from girginosvm.features.vm.records import Vm
+from girginosvm.features.vm_plan.service import Plan, to_plan
 from girginosvm.state.tx import Tx
 
 
@@ -32,3 +36,17 @@ def rebook(tx: Tx, row: Vm, demand: Demand | None, memory_bytes: int) -> None:
 
 def _ordinary_bytes(pinning: Pinning | None, memory_bytes: int) -> int:
     return 0 if pinning and pinning.layout.huge_pages else memory_bytes
+
+
+def limits_of_provider(tx: Tx, options: VmOptions, new_plan: Plan) -> dict[str, int]:
+    """Return the limits that a VM keeps when a tenant chooses a plan.
+
+    With the same plan these are all. Otherwise they are those that differ from the present plan's: an operator has
+    set them.
+    """
+    present = asdict(options.limits)
+    if new_plan.name == options.plan:
+        return present
+    row = tx.one("SELECT * FROM plan WHERE name = ?", (options.plan,))
+    planned = asdict(to_plan(row).limits if row else Limits())
+    return {name: value for name, value in present.items() if value not in (0, planned[name])}

@@ -7,6 +7,7 @@ from itertools import product
 
 from msgspec.structs import replace
 
+from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.errors import Problem
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -29,7 +30,7 @@ from girginosvm.features.vm_backup.manifest import SavedNic, VmSpec
 from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.features.vm_backup.vm_spec import saved_nics
 from girginosvm.features.vm_restore.new_vm_plan import NewVmPlan, placement_inputs, plan_new_vm
-from girginosvm.features.vm_restore.ownership import may_inherit_login
+from girginosvm.features.vm_restore.ownership import may_inherit_login, without_security_groups
 from girginosvm.features.vm_restore.request import RestoreRequest, has_same_interfaces, new_disks, with_network_reset
 from girginosvm.features.vm_restore.task import RestoreTask
 from girginosvm.state.records import Database
@@ -81,6 +82,8 @@ class LiveTask(NewVmTask, frozen=True, kw_only=True):
 
 def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, NewVmTask, list[Message]]:
     """Insert the rows of the VM. Returns it with the task to start, and the remarks for the user."""
+    if tx.actor.kind == TENANT_KIND:
+        backup = without_security_groups(tx, backup)
     plan = plan_new_vm(tx, backup, request)
     spec = plan.spec
     check_project(tx, spec.project)

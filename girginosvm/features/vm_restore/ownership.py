@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import msgspec
+from msgspec.structs import replace
+
+from girginosvm.features.firewall.records import find_firewall
+from girginosvm.features.firewall.rules import FirewallRule, named_groups
 from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.state.records import Database
 
@@ -16,3 +21,22 @@ def may_inherit_login(db: Database, backup: StoredBackup, project: str) -> bool:
         return True
     customer = db.value("SELECT customer FROM project WHERE name = ?", (project,))
     return source["customer_since_index"] <= backup.created_index and source["customer"] in (None, customer)
+
+
+def without_security_groups(db: Database, backup: StoredBackup) -> StoredBackup:
+    """Return a backup as a tenant restores it: security groups are the provider's, so the new VM is in none.
+
+    A rule that names a group stays if the group exists, and the rule blocks or the original VM still has it.
+    """
+    spec, original = backup.spec, find_firewall(db, backup.vm)
+    if spec.firewall is None:
+        return backup
+    present = original.confirmed_policy.rules if original else ()
+
+    def stays(rule: FirewallRule) -> bool:
+        groups = named_groups([rule])
+        exist = all(db.one("SELECT 1 FROM security_group WHERE name = ?", (name,)) for name in groups)
+        return not groups or (exist and (rule.action != "accept" or rule in present))
+
+    firewall = replace(spec.firewall, groups=(), rules=tuple(filter(stays, spec.firewall.rules)))
+    return replace(backup, spec_json=msgspec.json.encode(replace(spec, firewall=firewall)).decode())

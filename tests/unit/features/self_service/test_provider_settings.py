@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import pytest
+
 from girginosvm.core.host.host_types import Limits
+from girginosvm.features.firewall.commands import SetFirewall
+from girginosvm.features.firewall.groups import SetGroup
+from girginosvm.features.firewall.rules import FirewallRule
+from girginosvm.features.firewall.service import get_firewall
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.offer.commands import AddOffers
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm_plan.commands import AddPlan
+from girginosvm.features.vm_restore.commands import RestoreBackup
 from tests.support.self_service import Hosting
 
 
@@ -34,3 +41,23 @@ async def test_resize_by_a_tenant_lifts_no_limit_of_the_provider(hosting: Hostin
     assert await limits_after_resize(hosting, "slow") == own
     hosting.run(ChangeVm(vm=hosting.vm, plan="slow"))
     assert applied_limits(hosting).disk_iops == 500
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_restore_by_a_tenant_joins_no_security_group(hosting: Hosting, is_deleted: bool) -> None:
+    for name in ("admins", "guests"):
+        hosting.run(SetGroup(name=name, rules=(FirewallRule(protocol="tcp", ports="22"),)))
+    own = FirewallRule(protocol="tcp", ports="443")
+    withdrawn, kept = FirewallRule(source="group:admins"), FirewallRule(action="drop", source="group:guests")
+    hosting.run(SetFirewall(vm=hosting.vm, rules=(withdrawn, kept, own), groups=("admins", "guests")))
+    backup = hosting.back_up(hosting.vm)
+    hosting.run(SetFirewall(vm=hosting.vm, rules=(kept,), groups=("guests",)))
+    by_operator = hosting.run(RestoreBackup(backup=backup, name="check"))["vm"]
+    if is_deleted:
+        await hosting.ada.send("DELETE", "/v1/vms/acme-vm", {})
+        hosting.report(hosting.vm, "gone")
+    copy = (await hosting.ada.send("POST", f"/v1/backups/{backup}/restore", {"name": "copy"})).json["vm"]
+    now_ms, reader = hosting.engine.now_ms, hosting.engine.reader
+    policy = get_firewall(reader, copy).policy_at(now_ms)
+    assert (policy.groups, policy.rules, policy.default_in) == ((), (kept, own), "drop")
+    assert get_firewall(reader, by_operator).policy_at(now_ms).groups == ("admins", "guests")

@@ -69,6 +69,18 @@ async def test_wrong_input_is_refused_with_its_field(hosting: Hosting) -> None:
         assert [error["pointer"] for error in answer.json.get("errors", ())] == [pointer], (body, answer.text)
 
 
+async def test_user_data_over_a_limit_is_refused_before_it_is_expanded(hosting: Hosting) -> None:
+    aliases = "a0: &a0 [x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for n in range(1, 20))
+    for text, code, reason in [
+        (aliases, "user-data-invalid", "aliases"),
+        ("a: " + "[" * 100 + "]" * 100, "user-data-invalid", "64 levels"),
+        ("#" * 64 * 1024, "body-invalid", "user_data"),
+    ]:
+        answer = await hosting.ada.send("POST", "/v1/vms", ORDER | {"user_data": f"#cloud-config\n{text}"})
+        assert (answer.code, reason in answer.text) == (code, True), answer.text
+    assert await names_of_vms(hosting, "") == ["acme-vm"]
+
+
 async def test_disk_image_and_iso_image_cannot_replace_each_other(hosting: Hosting) -> None:
     hosting.add_vm("mail")
     rebuild = await hosting.ada.send("POST", "/v1/vms/mail/rebuild", {"image": "acme-iso", "confirm": True})

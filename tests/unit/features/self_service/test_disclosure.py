@@ -122,3 +122,16 @@ async def test_security_groups_have_no_names_and_cannot_be_probed(hosting: Hosti
     ]
     assert [answer.code for answer in answers] == ["rules-invalid"] * 2
     assert answers[0].json["detail"] == answers[1].json["detail"]
+
+
+async def test_events_have_neither_the_rules_of_the_provider_nor_their_digest(hosting: Hosting) -> None:
+    rule = FirewallRule(source="group:beta-group", comment="beta has sent spam")
+    hosting.run(SetGroup(name="beta-group", rules=()))
+    hosting.run(SetFirewall(vm=hosting.vm, rules=(rule,), groups=("beta-group",)))
+    assert (await hosting.ada.send("POST", "/v1/vms/acme-vm/firewall", {"rules": []})).status == 202
+    stored = str([dict(row) for row in hosting.engine.rows("SELECT * FROM event WHERE kind = 'vm.firewall-set'")])
+    (digest,) = re.findall(r"[0-9a-f]{64}", stored)
+    assert rule.comment in stored
+    shown = (await hosting.get("/v1/events"))["items"]
+    assert [event["actor_kind"] for event in shown if event["kind"] == "vm.firewall-set"] == ["tenant", "provider"]
+    assert [word for word in (digest, "policy", "beta") if word in str(shown)] == []

@@ -32,6 +32,7 @@ from tests.integration.test_live_restores import LIVE_RESTORE_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
 from tests.integration.test_migration import MIGRATION_FAILPOINTS
 from tests.integration.test_networks import NETWORK_FAILPOINTS
+from tests.integration.test_portal_process import PORTAL_FAILPOINTS
 from tests.integration.test_recover import RECOVERY_FAILPOINTS
 from tests.integration.test_replica_crashes import DISK_CHANGE_FAILPOINTS, UPLINK_FAILPOINTS
 from tests.integration.test_replicas import REPLICA_FAILPOINTS
@@ -103,6 +104,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
         *CHANNEL_FAILPOINTS,
+        *PORTAL_FAILPOINTS,
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,
         *MIGRATION_FAILPOINTS,

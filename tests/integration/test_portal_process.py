@@ -7,9 +7,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.portal import PortalNode, run_portal
+from tests.support.portal import PortalNode, promote_center, run_portal
 
 LOGO = b"\x89PNG\r\n\x1a\n" + bytes(64)
+PORTAL_FAILPOINTS = tuple(
+    f"agent/portal.{file}:{side}" for file in ("certificate", "config") for side in ("before", "after")
+)
 
 
 @pytest.fixture(scope="module")
@@ -32,3 +35,14 @@ def test_changed_brand_is_served_without_a_restart(node):
     assert (served["colour"], served["support_url"]) == ("#0077ee", "mailto:help@example.net")
     logo = node.send("GET", served["logo_url"])
     assert (logo.body, logo.headers["Content-Type"]) == (LOGO, "image/png")
+
+
+@pytest.mark.parametrize("point", PORTAL_FAILPOINTS)
+def test_portal_serves_after_a_kill_while_its_files_are_written(tmp_path, point):
+    with PortalNode(tmp_path, GIRGINOSVM_POINTS_FUSE=str(tmp_path / "fuse")) as node:
+        promote_center(node.ready())
+        (node.root / "fuse").write_text(point)
+        node.call("POST", "/v1/portal/enable", {"public_url": node.url})
+        node.wait_until(lambda: node.killed, f"a kill at {point}")
+        node.start_process()
+        assert node.send("GET", "/v1/auth/whoami").status == 401

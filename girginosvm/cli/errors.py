@@ -59,6 +59,8 @@ _HINTS: Final = {
 _HINTS_BY_CODE: Final = {
     "no-fresh-read": "to see which nodes are reachable: girginosvm quorum; then retry",
     "destination-failed": "girginosvm explain destination-failed",
+    "code-required": "add --code with the code that your app shows now",
+    "code-wrong": "repeat the command with --code and the next code of your app",
 }
 
 

@@ -22,6 +22,13 @@ _QUESTIONS: Final = {
     "storage disk delete": ("Delete", "disk", "disks"),
     "storage disk forget": ("Remove from the list of retained disks:", "disk", "disks"),
 }
+# Commands that delete only what is empty: the fields of the preview that count the contents, and their words.
+_CONTENTS: Final = {
+    "customer rm": {"vms": "VMs"},
+    "project rm": {"vms": "VMs", "networks": "networks", "retained_disks": "retained disks", "backups": "backups"},
+    "dcim site rm": {"racks": "racks"},
+    "dcim rack rm": {"devices": "devices"},
+}
 # A reason for refusal, followed by its error code.
 _REFUSAL: Final = re.compile(r"(?P<detail>.*) \((?P<code>[a-z0-9-]+)\)", re.DOTALL)
 
@@ -189,6 +196,9 @@ def _check_refusal(command: str, preview: Any, values: dict[str, Any]) -> None:
         detail = f"cannot delete image {preview['name']}: linked clones need it (VMs and retained disks: {clones})"
         hint = "girginosvm vm list and girginosvm storage disk list show them"
         raise CliError("InUse", "image-in-use", detail, hint=hint)
+    if found := [f"{word} ({preview[key]})" for key, word in _CONTENTS.get(command, {}).items() if preview.get(key)]:
+        noun = command.split()[-2]
+        raise CliError("InUse", f"{noun}-in-use", f"cannot delete {noun} {preview['name']}: it has {', '.join(found)}")
     is_on = preview.get("desired") == "on" or preview.get("state") == "running"
     if command == "vm delete" and is_on and not values.get("force"):
         name = preview.get("name") or values.get("vm")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.errors import Conflict, ErrorInfo, Problem, ResourceExhausted, field_error
+from girginosvm.core.errors import Conflict, ErrorInfo, Forbidden, NotLicensed, Problem, ResourceExhausted, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.tenant import errors as account_errors
@@ -73,6 +73,8 @@ _ABOUT_NAME: Final = ("name-taken", "network-exists", "snapshot-exists")
 
 def for_tenant(problem: Problem) -> Problem:
     """Return an error as a tenant may see it. Its status stays."""
+    if isinstance(problem, NotLicensed):  # even the family would tell of the provider's licences
+        return Forbidden("provider-only", phrase("only your provider can do this"))
     if problem.code in SAFE_CODES:
         # A value is also invalid if it is too large for the node or the pool, as more vCPUs than the host has.
         if problem.detail_message and problem.detail_message.values.keys() & {"node", "pool"}:

@@ -77,6 +77,11 @@ def test_error_hint_depends_on_code_before_family() -> None:
     assert error_from_response(503, {"code": "starting", "family": "Busy"}).hint == "retry in a few seconds"
 
 
+@pytest.mark.parametrize("code", ["code-required", "code-wrong"])
+def test_error_of_a_second_factor_names_the_option_for_the_code(code: str) -> None:
+    assert "--code" in error_from_response(401, {"code": code, "family": "Unauthenticated"}).hint
+
+
 def test_failed_test_of_a_destination_does_not_point_to_events_because_it_writes_none() -> None:
     error = error_from_response(502, {"code": "destination-failed", "family": "HostFault", "detail": "Unauthorized"})
     assert error.hint == "girginosvm explain destination-failed"

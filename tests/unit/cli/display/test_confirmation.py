@@ -210,6 +210,20 @@ def test_dry_run_says_that_an_image_in_use_would_not_be_deleted(agent: Any, run_
     assert "this would be refused: cannot delete image tiny: linked clones need it" in result.stderr
 
 
+@pytest.mark.parametrize(
+    ("words", "path", "counts", "reason"),
+    [
+        ("customer rm", "customers", {"vms": 2}, "customer x: it has VMs (2)"),
+        ("project rm", "projects", {"vms": 0, "backups": 3}, "project x: it has backups (3)"),
+        ("dcim site rm", "dcim/sites", {"racks": 1}, "site x: it has racks (1)"),
+        ("dcim rack rm", "dcim/racks", {"devices": 4}, "rack x: it has devices (4)"),
+    ],
+)
+def test_dry_run_says_that_only_what_is_empty_would_be_deleted(agent, run_cli, words, path, counts, reason) -> None:
+    agent.on("GET", f"/v1/{path}/x", (200, {"name": "x", **counts}))
+    assert f"this would be refused: cannot delete {reason}\n" in run_cli(f"{words} x --dry-run").stderr
+
+
 def test_script_has_to_confirm_the_replaced_disk_of_a_pool(agent: Any, run_cli: Callable[..., Any]) -> None:
     result = run_cli("storage pool accept fast --node n2")
     assert ("(confirm-missing)" in result.stderr, agent.requests) == (True, [])

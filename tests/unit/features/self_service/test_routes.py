@@ -7,6 +7,8 @@ from girginosvm.daemon.tenants.call import Call
 from girginosvm.features.customer.project_commands import CreateProject
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.metrics.requests import LoadHistory
+from girginosvm.features.module.commands import DisableModule
+from girginosvm.features.network.vpc import RemoveVpc
 from girginosvm.features.offer.commands import AddOffers
 from girginosvm.features.offer.queries import ListOffers
 from girginosvm.features.storage.commands import AddPool, RemovePool, ReportPool
@@ -52,6 +54,14 @@ async def test_new_vm_is_in_the_pool_that_is_offered_to_its_customer(hosting: Ho
     hosting.run(RemovePool(pool=pool))
     offers = ListOffers(customer=hosting.acme).fetch(hosting.engine.reader).items
     assert {offer.name for offer in offers if offer.kind == "pool"} == {"shared", "fast"}
+
+
+async def test_tenant_is_not_told_of_modules_and_licences(hosting: Hosting) -> None:
+    for vpc in (hosting.own["vpc-id"], hosting.foreign["vpc-id"]):
+        hosting.run(RemoveVpc(vpc=vpc))
+    hosting.run(DisableModule(module="vpc"))
+    answer = await hosting.ada.send("POST", "/v1/vpcs", {"name": "inner", "cidr": "10.0.0.0/24"})
+    assert (answer.code, answer.json["family"]) == ("provider-only", "Forbidden")
 
 
 async def test_wrong_input_is_refused_with_its_field(hosting: Hosting) -> None:

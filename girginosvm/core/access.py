@@ -109,9 +109,8 @@ def authorize(actor: Actor, permission: str) -> None:
     if permission.rpartition(".")[2] == _REPORT_VERB:
         required = phrase("only nodes have it")
     else:
-        required = phrase(
-            "it requires the role {role}", role="operator" if is_allowed(Role.OPERATOR, permission) else "admin"
-        )
+        lowest = next(role for role in (Role.VIEWER, Role.OPERATOR, Role.ADMIN) if is_allowed(role, permission))
+        required = phrase("it requires the role {role}", role=lowest.value)
     raise Forbidden(
         "permission-missing",
         phrase(

@@ -27,6 +27,12 @@ def test_portal_passes_tenant_routes_and_has_no_others(node):
         assert node.send("GET", path).status == 404, path
 
 
+def test_doctor_lists_the_port_of_the_portal(node):
+    (check,) = (check for check in node.call("GET", "/v1/doctor")["checks"] if check["name"] == "ports")
+    assert check["state"] == "ok"
+    assert f"{node.portal_port} (tenant portal)" in str(check)
+
+
 def test_changed_brand_is_served_without_a_restart(node):
     brand = {"name": "Örnek <Bulut>", "colour": "#07E", "support": "help@example.net"}
     node.call("PATCH", "/v1/portal", brand | {"logo": base64.b64encode(LOGO).decode()})

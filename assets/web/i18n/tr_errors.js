@@ -130,7 +130,7 @@ export default {
   "the quota of {owner} for {resource} is {limit}; {used} in use": "{owner} {resource} kotası {limit}; {used} kullanımda",
   "delete what is no longer needed, or have the quota raised": "artık gerekmeyenleri silin ya da kotanın yükseltilmesini isteyin",
   "project {project} does not belong to customer {name}": "{project} projesi {name} müşterisine ait değil",
-  "a quota belongs to a customer or a project: add --customer or --project": "kota bir müşteriye ya da projeye aittir: --customer ya da --project ekleyin",
+  "a quota belongs to a customer or a project: use either --customer or --project": "kota bir müşteriye ya da projeye aittir: --customer ve --project seçeneklerinden yalnızca birini belirtin",
   "name a limit, such as --vcpu 64, or remove one with --unlimited": "--vcpu 64 gibi bir sınır belirtin ya da --unlimited ile bir sınırı kaldırın",
   "{resource} cannot both get a limit and be unlimited": "{resource} hem sınırlı hem sınırsız olamaz",
   "a customer or project uses at least 90 percent of a quota": "bir müşteri ya da proje, bir kotanın en az yüzde 90'ını kullanıyor",

@@ -1,6 +1,6 @@
 """The default columns of tables."""
 
-from typing import Final
+from typing import Any, Final
 
 _RATES: Final = ("read", "written", "received", "sent")
 _HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")
@@ -96,3 +96,13 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "drbd status": ("vm", "node", "role", "disk", "connection", "synced_percent", "changed_bytes", "problem"),
     "user list": ("email", "role", "disabled", "must_change_password", "second_factor", "sessions", "created_at", "id"),
 }
+
+
+def add_vm_columns(columns: list[str], vms: list[dict[str, Any]]) -> list[str]:
+    """Return the columns of `vm list`, with the project if two VMs have one name, and `suspended` if a VM is."""
+    columns = list(columns)
+    if len({vm["name"] for vm in vms}) < len(vms):
+        columns.insert(columns.index("name") + 1, "project")
+    if any(vm.get("suspended") for vm in vms):
+        columns.insert(columns.index("state") + 1, "suspended")
+    return columns

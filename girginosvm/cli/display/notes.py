@@ -42,6 +42,8 @@ def result_notes(command: str, result: Any) -> list[str]:
             "The backup was restored and started, but no guest agent confirms that it has booted. Look at its screen: "
             f"girginosvm vm backup screenshot {result['backup']} > boot.png"
         ]
+    if command == "vm unsuspend" and result.get("suspended"):
+        return ["The VM stays suspended, because its customer is. To end that: girginosvm customer unsuspend CUSTOMER"]
     if command == "user totp enable":
         return [
             "Enter the secret in an authenticator app. The second factor is off until you confirm it: "

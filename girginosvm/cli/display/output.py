@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any, Final
 
 from girginosvm.cli.commands import Invocation
-from girginosvm.cli.display.columns import COLUMNS
+from girginosvm.cli.display.columns import COLUMNS, add_vm_columns
 from girginosvm.cli.display.notes import result_notes, result_warnings
 from girginosvm.cli.errors import CliError
 from girginosvm.core.parsing.units import GIB, MIB, format_size
@@ -81,6 +81,8 @@ class Console:
         if not columns and invocation.is_table and isinstance(value, dict) and "items" in value:
             defaults = COLUMNS.get(invocation.command["name"], ())
             columns = [name for name in defaults if not value["items"] or name in value["items"][0]]
+            if invocation.command["name"] == "vm list":
+                columns = add_vm_columns(columns, value["items"])
             if not value["items"] and not columns:  # without a heading, an empty output could mean an error
                 self.print_message("No entries.")
         if invocation.is_table and invocation.command["name"] == "fw show":  # the table of all rules includes it

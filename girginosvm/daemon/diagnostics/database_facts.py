@@ -29,6 +29,7 @@ from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import all_networks
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
+from girginosvm.features.portal import service as portal
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import load_policy
 from girginosvm.features.restore_pause import is_paused
@@ -70,6 +71,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     alert_channels: tuple[ChannelHealth, ...] | None = None
     token_weakness: str = ""
     center_bind: str = ""
+    portal_bind: str = ""
     center_certificate: facts.CenterCertificate | None = None
     recovery_key: facts.RecoveryKey | None = None
     old_keys: members.OldKeys = members.OldKeys()
@@ -87,6 +89,7 @@ async def read_tables(context: NodeContext, *, is_routine: bool = False) -> Data
         now_ms = context.log_clock.now_ms(reader.log_time_ms)
         files = images.local_images(reader, node)
         known = images.known_images(reader, node)
+        portal_report = portal.get_report(reader, node)
         return DatabaseFacts(
             pools=tuple(
                 facts.PoolReport(*msgspec.structs.astuple(pool)) for pool in storage.reported_pools(reader, node)
@@ -108,6 +111,7 @@ async def read_tables(context: NodeContext, *, is_routine: bool = False) -> Data
             tokens_without_expiry=auth.tokens_without_expiry(reader, now_ms - _OLD_TOKEN_MS),
             token_weakness=weakness.text if weakness and settings_token.is_in_use(reader, config) else "",
             center_bind=centers.get_center(reader, node).bind,
+            portal_bind=portal_report.bind if portal_report.state == "serving" else "",
             center_certificate=center_certificate_facts(reader, now_ms),
             recovery_key=_recovery_key_facts(reader),
             old_keys=members.old_keys(reader),

@@ -164,7 +164,7 @@ class Doctor:
             center_certificate=tables.center_certificate,
             center_backup=None if is_routine else await center_backup_facts(self._context),
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
-            ports=self._check_ports(status, tables.center_bind),
+            ports=self._check_ports(status, tables.center_bind, tables.portal_bind),
             pools=tables.pools,
             replication=await self._check_replication(tables.replication, is_routine=is_routine),
             replication_network=tables.replication_network,
@@ -317,13 +317,16 @@ class Doctor:
         half_trip_ms = (clock.monotonic_ms() - start_ms) // 2
         return facts.ClockOffset(name, remote_ms - (wall_ms + half_trip_ms), _REMOTE_CLOCK_PRECISION_MS + half_trip_ms)
 
-    def _check_ports(self, status: Status | None, center_bind: str) -> tuple[facts.Port, ...]:
+    def _check_ports(self, status: Status | None, center_bind: str, portal_bind: str) -> tuple[facts.Port, ...]:
         ports = [(self._membership.port, "panel and API")]
         if status is not None and status.members:
             ports.append((self._config.raft_port, "Raft"))
         if center_bind:
             ports.append((int(center_bind.rpartition(":")[2]), "center"))
         listening = host_stats.listening_ports()
+        # A portal that is down must not fail the node, whose health decides on the rollback of an update.
+        if portal_bind and (portal_port := int(portal_bind.rpartition(":")[2])) in listening:
+            ports.append((portal_port, "tenant portal"))
         return tuple(facts.Port(number, purpose, number in listening) for number, purpose in ports)
 
 

@@ -94,6 +94,12 @@ class SetQuota(_QuotaChange, frozen=True, kw_only=True):
     customer: OptionalCustomer = ""
     project: OptionalProject = ""
 
+    def validate(self) -> None:
+        super().validate()
+        if self.customer and self.project:
+            detail = phrase("a quota belongs to a customer or a project: use either --customer or --project")
+            raise Invalid("body-invalid", detail, errors=(field_error("/project", detail),))
+
     def apply(self, tx: Tx) -> Quota:
         return self._store(tx, self.customer, self.project)
 

@@ -67,7 +67,7 @@ def find_owner(db: Database, customer: str, project: str) -> Owner:
             raise Invalid("body-invalid", detail, errors=(field_error("/project", detail),))
         return Owner(project=row.name)
     if not customer:
-        detail = phrase("a quota belongs to a customer or a project: add --customer or --project")
+        detail = phrase("a quota belongs to a customer or a project: use either --customer or --project")
         raise Invalid("body-invalid", detail, errors=(field_error("/customer", detail),))
     return Owner(customer=get_customer(db, customer).id)
 

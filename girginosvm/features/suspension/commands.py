@@ -43,7 +43,8 @@ class SuspendVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> SuspensionChanged:
         row, reason, operation = get_vm(tx, self.vm), tx.reason, ""
-        if is_suspended(tx, row.id):
+        if earlier := find_suspension(tx, row.id):
+            reason = reason or earlier.reason
             tx.execute("UPDATE vm_suspension SET is_own = 1, reason = ? WHERE vm = ?", (reason, row.id))
         else:
             operation = enforcement.begin(tx, row, is_own=True, reason=reason)
@@ -94,7 +95,8 @@ class SuspendCustomer(Command, frozen=True, kw_only=True):
     customer: CustomerRef
 
     def apply(self, tx: Tx) -> CustomerInfo:
-        row, reason = get_customer(tx, self.customer), tx.reason
+        row = get_customer(tx, self.customer)
+        reason = tx.reason or row.suspension_reason
         set_suspension(tx, row.id, at_ms=row.suspended_at_ms or tx.log_time_ms, reason=reason)
         tx.event("customer.suspended", "customer", row.id, event_text("customer.suspended", name=row.name))
         return describe_customer(tx, get_customer(tx, row.id))

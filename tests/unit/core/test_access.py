@@ -55,3 +55,12 @@ def test_node_has_permissions_of_the_user_it_acts_for() -> None:
     assert not is_authorized("node", Role.VIEWER, "image.create")
     assert not is_authorized("node", Role.OPERATOR, "user.create")
     assert is_authorized("node", Role.ADMIN, "user.password")
+
+
+@pytest.mark.parametrize(
+    ("permission", "role"), [("node.read", "viewer"), ("vm.migrate", "operator"), ("token.read", "admin")]
+)
+def test_refusal_names_the_lowest_role_that_has_the_permission(permission: str, role: str) -> None:
+    assert permission in {kind.action.permission for kind in REGISTRY.actions}
+    with pytest.raises(Forbidden, match=f"requires the role {role}"):
+        authorize(Actor("token", "1", "invoices", Role.BILLING), permission)

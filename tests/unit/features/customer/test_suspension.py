@@ -81,3 +81,12 @@ def test_suspension_does_not_take_a_deletion_back(cluster: CustomerCluster) -> N
     cluster.run(DestroyVm(vm=vm, force=True, purge=True))
     cluster.run(UnsuspendVm(vm=vm))
     assert (cluster.row(vm)["power"], cluster.row(vm)["doomed"]) == ("off", "purge")
+
+
+@pytest.mark.parametrize("scope", ["vm", "customer"])
+def test_repeated_suspension_keeps_its_reason_unless_it_has_another(cluster: CustomerCluster, scope: str) -> None:
+    vm = cluster.add_vm("web")
+    command = SuspendVm(vm=vm) if scope == "vm" else SuspendCustomer(customer=cluster.acme)
+    for given, shown in (("unpaid", "unpaid"), ("", "unpaid"), ("abuse", "abuse")):
+        cluster.run(command, reason=given)
+        assert cluster.show(vm).suspension.reason == shown

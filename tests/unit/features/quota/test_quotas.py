@@ -225,6 +225,11 @@ def test_project_without_customer_has_a_quota_of_its_own(shop: Shop) -> None:
         ShowQuota(customer=shop.customer, project=project).fetch(shop.engine.reader)
 
 
+def test_limit_for_a_customer_and_a_project_at_once_is_refused() -> None:
+    with pytest.raises(Invalid, match="either --customer or --project"):
+        SetQuota(customer="acme", project="acme", vms=1).validate()
+
+
 def test_smaller_size_is_free_only_when_the_guest_has_it(shop: Shop) -> None:
     shop.engine.run(ChangeVm(vm=shop.vm, vcpu=1))
     assert shop.used()["vcpu"] == 2

@@ -13,6 +13,7 @@ from girginosvm.features.alert.rules import (
     findings,
     licences,
     nodes,
+    portal,
     quotas,
     racks,
     storage,
@@ -24,7 +25,7 @@ from girginosvm.state.records import Database
 
 RULES: Final = {
     rule.name: rule
-    for module in (nodes, racks, findings, storage, vms, updates, licences, backups, channels, quotas)
+    for module in (nodes, racks, findings, storage, vms, updates, licences, portal, backups, channels, quotas)
     for rule in module.RULES
 }
 

@@ -87,7 +87,7 @@ _TRIGGERS: Final = (
   INSERT INTO usage_change SELECT 'backup', id FROM backup_run WHERE vm = new.id ON CONFLICT DO NOTHING;
 END;
 """,
-    _watch("vm_backup", "backup", "id", columns="project, deleter", condition="{row}.policy = ''"),
+    _watch("vm_backup", "backup", "id", columns="project, deleter, policy", condition="{row}.policy = ''"),
     _watch("network", "vpc", "id", columns="name, project", condition="{row}.kind = 'vpc'"),
     _watch_owner("added", "INSERT", "new"),
     _watch_owner("changed", "UPDATE OF customer", "new"),

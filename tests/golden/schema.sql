@@ -42,6 +42,7 @@ CREATE TABLE alert_silence (
 CREATE TABLE announcement (
   vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE api_access (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_attempt (
   policy TEXT NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, at_ms INTEGER NOT NULL, count INTEGER NOT NULL,
   operation TEXT NOT NULL, PRIMARY KEY (policy, vm)
@@ -63,6 +64,12 @@ CREATE TABLE backup_policy (
   next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
   expected_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT ''
 , deleted_before_ms INTEGER NOT NULL DEFAULT 0, inherited_index INTEGER NOT NULL DEFAULT 0) STRICT;
+CREATE TRIGGER usage_backup_run_added AFTER INSERT ON backup_run WHEN new.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_backup_run_deleted AFTER DELETE ON backup_run WHEN old.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', old.id) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE backup_run (
   vm TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, node TEXT NOT NULL, destination TEXT NOT NULL,
   policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, deadline_ms INTEGER NOT NULL, operation TEXT NOT NULL,
@@ -95,6 +102,12 @@ CREATE TABLE ca (
   generation INTEGER PRIMARY KEY, certificate TEXT NOT NULL, sealed_key TEXT NOT NULL, sealed_cluster_key TEXT NOT NULL,
   phase TEXT NOT NULL CHECK (phase IN ('offered', 'used', 'old')), born_index INTEGER NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE cable (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, a_device TEXT NOT NULL, a_port TEXT NOT NULL,
+  b_device TEXT NOT NULL, b_port TEXT NOT NULL, label TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX cable_a ON cable (a_device);
+CREATE INDEX cable_b ON cable (b_device);
 CREATE TABLE center (
   node TEXT PRIMARY KEY, created_index INTEGER NOT NULL, bind TEXT NOT NULL, public_url TEXT NOT NULL,
   at_ms INTEGER NOT NULL
@@ -136,16 +149,45 @@ CREATE TABLE cluster_restore (
   first_minor INTEGER NOT NULL
 ) STRICT;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER suspension_customer_changed AFTER UPDATE OF suspended_at_ms ON customer BEGIN
+  INSERT INTO suspension_check SELECT vm.id FROM project p JOIN vm ON vm.project = p.name WHERE p.customer = new.id
+    ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE customer (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, email TEXT NOT NULL,
+  external_id TEXT NOT NULL DEFAULT '', notes TEXT NOT NULL DEFAULT '', self_service INTEGER NOT NULL DEFAULT 0,
+  require_second_factor INTEGER NOT NULL DEFAULT 0, suspended_at_ms INTEGER NOT NULL DEFAULT 0,
+  suspension_reason TEXT NOT NULL DEFAULT '', created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE UNIQUE INDEX customer_external_id ON customer (external_id) WHERE external_id <> '';
+CREATE INDEX customer_order ON customer (created_index, id);
 CREATE TABLE destination (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, secrets TEXT NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE device (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, rack TEXT NOT NULL, name TEXT NOT NULL, key TEXT NOT NULL,
+  kind TEXT NOT NULL, unit INTEGER NOT NULL, height INTEGER NOT NULL, face TEXT NOT NULL, node TEXT NOT NULL,
+  manufacturer TEXT NOT NULL, model TEXT NOT NULL, serial TEXT NOT NULL, description TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX device_key ON device (key);
+CREATE INDEX device_node ON device (node);
+CREATE INDEX device_rack ON device (rack);
 CREATE TRIGGER disk_change_booked AFTER INSERT ON disk_change BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
 END;
 CREATE TRIGGER disk_change_released AFTER DELETE ON disk_change BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TRIGGER usage_disk_change_added AFTER INSERT ON disk_change WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_change_changed AFTER UPDATE OF step ON disk_change WHEN new.step <> old.step BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_change_deleted AFTER DELETE ON disk_change WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE disk_change (
   vm TEXT NOT NULL, node TEXT NOT NULL, minor INTEGER NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
@@ -160,17 +202,34 @@ END;
 CREATE TRIGGER disk_kept_freed AFTER DELETE ON disk_kept BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER usage_disk_kept_added AFTER INSERT ON disk_kept WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('disk', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_kept_changed AFTER UPDATE OF project, size_bytes, deleting ON disk_kept WHEN new.project <> old.project OR new.size_bytes <> old.size_bytes OR new.deleting <> old.deleting BEGIN
+  INSERT INTO usage_change VALUES ('disk', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_disk_kept_deleted AFTER DELETE ON disk_kept WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('disk', old.id) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE disk_kept (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, path TEXT NOT NULL, pool TEXT NOT NULL,
-  node TEXT NOT NULL, size_bytes INTEGER NOT NULL, image TEXT NOT NULL, vm_name TEXT NOT NULL, at_ms INTEGER NOT NULL, deleting INTEGER NOT NULL DEFAULT 0,
+  node TEXT NOT NULL, size_bytes INTEGER NOT NULL, image TEXT NOT NULL, vm_name TEXT NOT NULL, at_ms INTEGER NOT NULL, deleting INTEGER NOT NULL DEFAULT 0, project TEXT NOT NULL DEFAULT '', purge_at_ms INTEGER NOT NULL DEFAULT 0,
   UNIQUE (path, node)
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX disk_kept_expiring ON disk_kept (node, purge_at_ms) WHERE purge_at_ms > 0;
 CREATE INDEX disk_kept_image ON disk_kept (image);
 CREATE INDEX disk_kept_pool ON disk_kept (pool, node);
+CREATE INDEX disk_kept_project ON disk_kept (project);
 CREATE TABLE doctor_finding (
   node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE enforced_group (
+  customer TEXT NOT NULL, name TEXT NOT NULL, applies INTEGER NOT NULL, PRIMARY KEY (customer, name)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER owner_history_pruned AFTER DELETE ON event WHEN old.kind = 'vm.destroyed' BEGIN
+  DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);
+END;
 CREATE TABLE event (
   log_index INTEGER NOT NULL, n INTEGER NOT NULL, id TEXT NOT NULL UNIQUE, at_ms INTEGER NOT NULL,
   kind TEXT NOT NULL, noun TEXT NOT NULL, subject_id TEXT NOT NULL, text TEXT NOT NULL,
@@ -193,6 +252,10 @@ CREATE TABLE expected_vm (
   is_used INTEGER NOT NULL DEFAULT 0
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX expected_vm_name ON expected_vm (name, project);
+CREATE TABLE external_user (
+  user TEXT PRIMARY KEY, provider TEXT NOT NULL, subject TEXT NOT NULL, login TEXT NOT NULL,
+  UNIQUE (provider, subject)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE failback_vm (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE firewall (
   vm TEXT PRIMARY KEY, revision INTEGER NOT NULL, policy TEXT NOT NULL, previous TEXT NOT NULL,
@@ -228,6 +291,10 @@ CREATE TABLE ha_vm (
   vm TEXT PRIMARY KEY, paused INTEGER NOT NULL DEFAULT 0, priority INTEGER NOT NULL DEFAULT 0,
   held_until_ms INTEGER NOT NULL DEFAULT 0, counted_from_ms INTEGER NOT NULL DEFAULT 0
 , start_moves INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
+CREATE TABLE identity_provider (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
+  settings TEXT NOT NULL, sealed_secret TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE image (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, version TEXT NOT NULL,
   sha256 TEXT NOT NULL, size_bytes INTEGER NOT NULL, virtual_bytes INTEGER NOT NULL, format TEXT NOT NULL,
@@ -249,6 +316,15 @@ CREATE TABLE join_token (
 , revoked_at_ms INTEGER) STRICT, WITHOUT ROWID;
 CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
+END;
+CREATE TRIGGER usage_lease_added AFTER INSERT ON lease WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_lease_changed AFTER UPDATE OF vm ON lease WHEN new.vm <> old.vm BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_lease_deleted AFTER DELETE ON lease WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE "lease" (
   network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, vm TEXT NOT NULL,
@@ -295,12 +371,25 @@ CREATE TABLE member_vote (member TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE migration (
   room TEXT NOT NULL, number INTEGER NOT NULL, checksum TEXT NOT NULL, PRIMARY KEY (room, number)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE module (name TEXT PRIMARY KEY, enabled INTEGER NOT NULL, licence TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE module_key (
+  one INTEGER PRIMARY KEY CHECK (one = 1), public_key TEXT NOT NULL, since_ms INTEGER NOT NULL
+) STRICT;
 CREATE TRIGGER network_gone AFTER DELETE ON network BEGIN
   DELETE FROM network_problem WHERE network = old.id;
   DELETE FROM reservation WHERE network = old.id;
 END;
 CREATE TRIGGER pin_network_deleted AFTER DELETE ON network BEGIN
   DELETE FROM pin WHERE network = old.id;
+END;
+CREATE TRIGGER usage_network_added AFTER INSERT ON network WHEN new.kind = 'vpc' BEGIN
+  INSERT INTO usage_change VALUES ('vpc', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_network_changed AFTER UPDATE OF name, project ON network WHEN new.name <> old.name OR new.project <> old.project BEGIN
+  INSERT INTO usage_change VALUES ('vpc', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_network_deleted AFTER DELETE ON network WHEN old.kind = 'vpc' BEGIN
+  INSERT INTO usage_change VALUES ('vpc', old.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE network (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
@@ -311,6 +400,7 @@ CREATE TABLE network (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX network_bridge ON network (bridge);
 CREATE INDEX network_number ON network (number);
+CREATE INDEX network_project ON network (project);
 CREATE TABLE network_gap (gap_ms INTEGER PRIMARY KEY, node TEXT NOT NULL, at_ms INTEGER NOT NULL) STRICT;
 CREATE TABLE network_problem (
   network TEXT NOT NULL, node TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, node)
@@ -357,10 +447,14 @@ CREATE TRIGGER reserve_domain_deleted AFTER DELETE ON node_domain BEGIN
     AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = r.vm AND m.target = r.node)
   GROUP BY r.node, vm.node) GROUP BY node, unit) GROUP BY node;
 END;
-CREATE TABLE node_domain (node TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE node_domain (node TEXT PRIMARY KEY, domain TEXT NOT NULL, from_place INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
 CREATE TABLE node_load (
   node TEXT PRIMARY KEY, memory_bytes INTEGER NOT NULL, vcpus INTEGER NOT NULL, vms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER device_node_renamed AFTER UPDATE OF name ON node_place BEGIN
+  UPDATE device SET node = new.name WHERE node = old.name;
+END;
+CREATE TABLE node_place (name TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_processor (node TEXT PRIMARY KEY, processor TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_release (
   node TEXT PRIMARY KEY, release TEXT NOT NULL, level INTEGER NOT NULL, at_ms INTEGER NOT NULL
@@ -368,6 +462,11 @@ CREATE TABLE node_release (
 CREATE TABLE node_reserve (
   node TEXT PRIMARY KEY, node_bytes INTEGER NOT NULL, domain_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE offer (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, object TEXT NOT NULL, customer TEXT NOT NULL,
+  UNIQUE (kind, object, customer)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX offer_customer ON offer (customer, kind);
 CREATE TRIGGER backup_check_ended AFTER UPDATE OF state ON operation
 WHEN new.kind = 'vm.backup-verify' AND new.state <> 'running' BEGIN
   DELETE FROM backup_check WHERE operation = new.id;
@@ -414,6 +513,12 @@ CREATE TABLE pin_violation (
 CREATE TABLE placement (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, generation INTEGER NOT NULL, reasons TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER offer_plan_deleted AFTER DELETE ON plan BEGIN
+  DELETE FROM offer WHERE kind = 'plan' AND object = old.name;
+END;
+CREATE TRIGGER traffic_volume_plan_deleted AFTER DELETE ON plan BEGIN
+  DELETE FROM traffic_volume WHERE plan = old.name;
+END;
 CREATE TABLE plan (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL,
   disk_gb INTEGER NOT NULL, disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
@@ -433,7 +538,56 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE portal (
+  one INTEGER PRIMARY KEY CHECK (one = 1), public_url TEXT NOT NULL, name TEXT NOT NULL, colour TEXT NOT NULL,
+  support TEXT NOT NULL, trusted_proxies TEXT NOT NULL, logo TEXT NOT NULL
+) STRICT;
+CREATE TABLE portal_certificate (
+  one INTEGER PRIMARY KEY CHECK (one = 1), chain TEXT NOT NULL, sealed_key TEXT NOT NULL, names TEXT NOT NULL,
+  issuer TEXT NOT NULL, fingerprint TEXT NOT NULL, valid_from_ms INTEGER NOT NULL, valid_until_ms INTEGER NOT NULL
+) STRICT;
+CREATE TABLE portal_found (
+  node TEXT PRIMARY KEY, state TEXT NOT NULL, bind TEXT NOT NULL, fingerprint TEXT NOT NULL, at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+CREATE TRIGGER owner_project_moved AFTER UPDATE OF customer ON project WHEN new.customer IS NOT old.customer BEGIN
+  DELETE FROM vm_owner WHERE vm IN (SELECT id FROM vm WHERE project = new.name);
+  INSERT INTO vm_owner (vm, customer) SELECT id, new.customer FROM vm
+    WHERE project = new.name AND new.customer IS NOT NULL;
+END;
+CREATE TRIGGER suspension_project_moved AFTER UPDATE OF customer ON project BEGIN
+  INSERT INTO suspension_check SELECT id FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_project_added AFTER INSERT ON project BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE project = new.name AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_project_changed AFTER UPDATE OF customer ON project BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE project = new.name AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_project_deleted AFTER DELETE ON project BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE project = old.name AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE project (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, customer TEXT,
+  customer_since_index INTEGER NOT NULL DEFAULT 0, notes TEXT NOT NULL DEFAULT '', created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX project_customer ON project (customer, name);
+CREATE INDEX project_order ON project (created_index, id);
+CREATE TABLE quota (
+  customer TEXT NOT NULL, project TEXT NOT NULL, resource TEXT NOT NULL, used INTEGER NOT NULL, maximum INTEGER,
+  PRIMARY KEY (customer, project, resource)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE rack (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, site TEXT NOT NULL, name TEXT NOT NULL, key TEXT NOT NULL,
+  room TEXT NOT NULL, row TEXT NOT NULL, units INTEGER NOT NULL, description TEXT NOT NULL, UNIQUE (key, site)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX rack_site ON rack (site);
+CREATE TABLE recovery_code (
+  user TEXT NOT NULL, code_hash TEXT NOT NULL, PRIMARY KEY (user, code_hash)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE released_address (
   network TEXT NOT NULL, version INTEGER NOT NULL, number INTEGER NOT NULL, released_index INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
@@ -607,6 +761,12 @@ END;
 CREATE TRIGGER restore_disk_released AFTER DELETE ON restore_disk BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER usage_restore_disk_added AFTER INSERT ON restore_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_restore_disk_deleted AFTER DELETE ON restore_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE restore_disk (
   vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, path TEXT NOT NULL,
   format TEXT NOT NULL, size_bytes INTEGER NOT NULL, PRIMARY KEY (vm, n)
@@ -627,12 +787,21 @@ CREATE TABLE restore_test_status (
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE reverse_name (
+  vm TEXT NOT NULL, address TEXT NOT NULL, created_index INTEGER NOT NULL, lease TEXT NOT NULL, name TEXT NOT NULL,
+  PRIMARY KEY (vm, address)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE schedule (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, what TEXT NOT NULL, cron TEXT NOT NULL,
   keep INTEGER NOT NULL, next_ms INTEGER NOT NULL, last_ms INTEGER NOT NULL, result TEXT NOT NULL,
   operation TEXT NOT NULL
 , created_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE INDEX schedule_vm ON schedule (vm);
+CREATE TABLE second_factor (
+  user TEXT PRIMARY KEY, id TEXT NOT NULL, sealed_secret TEXT NOT NULL, confirmed INTEGER NOT NULL DEFAULT 0,
+  last_step INTEGER NOT NULL DEFAULT 0, failures INTEGER NOT NULL DEFAULT 0, failed_at_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE TABLE second_factor_role (role TEXT PRIMARY KEY, one INTEGER NOT NULL DEFAULT 1) STRICT, WITHOUT ROWID;
 CREATE TABLE security_group (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, rules TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -649,9 +818,14 @@ CREATE TABLE sign_in_attempt (
   email TEXT NOT NULL, address TEXT NOT NULL, count INTEGER NOT NULL, last_at_ms INTEGER NOT NULL,
   PRIMARY KEY (email, address)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE sign_in_settings (one INTEGER PRIMARY KEY CHECK (one = 1), session_ms INTEGER NOT NULL) STRICT;
 CREATE TABLE sign_in_source (
   user TEXT NOT NULL REFERENCES user (id), source TEXT NOT NULL, last_at_ms INTEGER NOT NULL,
   PRIMARY KEY (user, source)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE site (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL, key TEXT NOT NULL UNIQUE,
+  address TEXT NOT NULL, description TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER snapshot_booked AFTER INSERT ON snapshot BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
@@ -659,6 +833,12 @@ CREATE TRIGGER snapshot_booked AFTER INSERT ON snapshot BEGIN
 END;
 CREATE TRIGGER snapshot_freed AFTER DELETE ON snapshot BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
+END;
+CREATE TRIGGER usage_snapshot_added AFTER INSERT ON snapshot WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_snapshot_deleted AFTER DELETE ON snapshot WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE snapshot (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, note TEXT NOT NULL,
@@ -671,12 +851,56 @@ CREATE TABLE storage_health (
   size_bytes INTEGER NOT NULL, pools TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (node, kind, key)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX storage_health_state ON storage_health (state);
+CREATE TABLE suspension_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_link (
+  secret_hash TEXT PRIMARY KEY, user TEXT NOT NULL, kind TEXT NOT NULL CHECK (kind IN ('sign-in', 'invitation')),
+  opens_vm TEXT NOT NULL, created_by TEXT NOT NULL, expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX tenant_link_creator ON tenant_link (created_by);
+CREATE INDEX tenant_link_expiry ON tenant_link (expires_at_ms);
+CREATE INDEX tenant_link_user ON tenant_link (user);
+CREATE TABLE tenant_recovery_code (
+  user TEXT NOT NULL, code_hash TEXT NOT NULL, PRIMARY KEY (user, code_hash)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_second_factor (
+  user TEXT PRIMARY KEY, secret TEXT NOT NULL, is_confirmed INTEGER NOT NULL, last_step INTEGER NOT NULL,
+  attempts INTEGER NOT NULL, last_attempt_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_session (
+  id TEXT PRIMARY KEY, user TEXT NOT NULL, secret_hash TEXT NOT NULL UNIQUE, address TEXT NOT NULL,
+  created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX tenant_session_expiry ON tenant_session (expires_at_ms);
+CREATE INDEX tenant_session_user ON tenant_session (user);
+CREATE TABLE tenant_token (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, user TEXT NOT NULL, name TEXT NOT NULL,
+  role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), secret_hash TEXT NOT NULL UNIQUE,
+  created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, UNIQUE (user, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE tenant_user (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, customer TEXT NOT NULL, email TEXT NOT NULL,
+  role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), password_hash TEXT NOT NULL,
+  created_at_ms INTEGER NOT NULL, signed_in_at_ms INTEGER, is_locked INTEGER NOT NULL DEFAULT 0,
+  UNIQUE (customer, email)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX tenant_user_email ON tenant_user (email);
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
-  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')), token_hash TEXT NOT NULL UNIQUE,
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'billing')), token_hash TEXT NOT NULL UNIQUE,
   created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX token_order ON token (created_index, id);
+CREATE TABLE traffic (
+  vm TEXT NOT NULL, from_ms INTEGER NOT NULL, is_month INTEGER NOT NULL, customer TEXT NOT NULL, project TEXT NOT NULL,
+  plan TEXT NOT NULL, received_bytes INTEGER NOT NULL, sent_bytes INTEGER NOT NULL,
+  PRIMARY KEY (vm, from_ms, is_month, customer, project, plan)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX traffic_age ON traffic (is_month, from_ms);
+CREATE INDEX traffic_customer ON traffic (customer, from_ms);
+CREATE TABLE traffic_volume (
+  plan TEXT PRIMARY KEY, created_index INTEGER NOT NULL, volume_bytes INTEGER NOT NULL, counts TEXT NOT NULL,
+  throttled_mbit_s INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE update_mirror (one INTEGER PRIMARY KEY CHECK (one = 1), url TEXT NOT NULL) STRICT;
 CREATE TABLE update_node (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, request TEXT NOT NULL, is_rollback INTEGER NOT NULL,
@@ -691,6 +915,17 @@ CREATE TABLE update_run (
   backup TEXT NOT NULL, backup_operation TEXT NOT NULL, held_level INTEGER NOT NULL, held_until_ms INTEGER NOT NULL,
   code TEXT NOT NULL, why TEXT NOT NULL, started_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE usage_change (kind TEXT NOT NULL, object TEXT NOT NULL, PRIMARY KEY (kind, object)) STRICT, WITHOUT ROWID;
+CREATE TABLE usage_interval (
+  object TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL,
+  external_id TEXT NOT NULL, project TEXT NOT NULL, customer TEXT NOT NULL, plan TEXT NOT NULL,
+  running INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, disk_bytes INTEGER NOT NULL,
+  addresses INTEGER NOT NULL, snapshots INTEGER NOT NULL, snapshot_bytes INTEGER NOT NULL,
+  backup_bytes INTEGER NOT NULL, PRIMARY KEY (object, until_ms)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX usage_interval_customer ON usage_interval (customer, until_ms);
+CREATE INDEX usage_interval_end ON usage_interval (until_ms);
+CREATE INDEX usage_interval_project ON usage_interval (project, until_ms);
 CREATE TABLE user (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, email TEXT NOT NULL UNIQUE,
   role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')),
@@ -700,6 +935,11 @@ CREATE INDEX user_order ON user (created_index, id);
 CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
+END;
+CREATE TRIGGER backup_vm_changed_project AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
+  UPDATE vm_backup SET project = new.project WHERE vm = new.id AND project = old.project
+    AND NOT EXISTS (SELECT 1 FROM project p WHERE p.name = old.project AND p.customer IS NOT NULL
+      AND p.customer IS NOT (SELECT customer FROM project WHERE name = new.project));
 END;
 CREATE TRIGGER backup_vm_deleted AFTER DELETE ON vm WHEN old.doomed <> '' BEGIN
   UPDATE vm_backup SET vm_deleted_at_ms = (SELECT ifnull(max(finished_at_ms), 0) FROM operation
@@ -724,6 +964,16 @@ CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> o
 END;
 CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
   DELETE FROM vm_migration WHERE vm = old.id;
+END;
+CREATE TRIGGER owner_vm_added AFTER INSERT ON vm BEGIN
+  DELETE FROM vm_owner WHERE vm = new.id AND customer IS NOT (SELECT customer FROM project WHERE name = new.project);
+  INSERT INTO vm_owner (vm, customer) SELECT new.id, customer FROM project
+    WHERE name = new.project AND customer IS NOT NULL ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER owner_vm_moved AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
+  DELETE FROM vm_owner WHERE vm = new.id AND customer IS NOT (SELECT customer FROM project WHERE name = new.project);
+  INSERT INTO vm_owner (vm, customer) SELECT new.id, customer FROM project
+    WHERE name = new.project AND customer IS NOT NULL ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER pinning_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_pinning WHERE vm = old.id;
@@ -754,6 +1004,26 @@ CREATE TRIGGER schedule_vm_deleted AFTER DELETE ON vm BEGIN
 END;
 CREATE TRIGGER snapshot_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM snapshot WHERE vm = old.id;
+END;
+CREATE TRIGGER suspension_vm_added AFTER INSERT ON vm WHEN EXISTS (SELECT 1 FROM project p
+    JOIN customer c ON c.id = p.customer WHERE p.name = new.project AND c.suspended_at_ms > 0) BEGIN
+  INSERT INTO suspension_check VALUES (new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER suspension_vm_changed AFTER UPDATE OF power, stop_mode, stop_by_ms, project ON vm
+WHEN new.project <> old.project OR EXISTS (SELECT 1 FROM vm_suspension WHERE vm = new.id) BEGIN
+  INSERT INTO suspension_check VALUES (new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_backup_run_moved AFTER UPDATE OF name, project ON vm BEGIN
+  INSERT INTO usage_change SELECT 'backup', id FROM backup_run WHERE vm = new.id ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_added AFTER INSERT ON vm WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_changed AFTER UPDATE OF name, external_id, project, vcpu, memory_bytes, doomed ON vm WHEN new.name <> old.name OR new.external_id <> old.external_id OR new.project <> old.project OR new.vcpu <> old.vcpu OR new.memory_bytes <> old.memory_bytes OR new.doomed <> old.doomed BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_deleted AFTER DELETE ON vm WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER user_data_draft_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM user_data_draft WHERE vm = old.id;
@@ -798,6 +1068,7 @@ CREATE TABLE vm (
   tags TEXT NOT NULL, notes TEXT NOT NULL, external_id TEXT NOT NULL, created_at_ms INTEGER NOT NULL
 , anti_affinity TEXT NOT NULL DEFAULT '', anti_affinity_soft INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_by_name ON vm (name, id);
+CREATE INDEX vm_external_id ON vm (external_id) WHERE external_id <> '';
 CREATE INDEX vm_group ON vm (project, anti_affinity, name, id) WHERE anti_affinity <> '';
 CREATE UNIQUE INDEX vm_name ON vm (project, name);
 CREATE INDEX vm_node ON vm (node, name, id);
@@ -811,6 +1082,15 @@ CREATE TRIGGER tested_backup_deleted AFTER DELETE ON vm_backup BEGIN
   DELETE FROM restore_test WHERE backup = old.id;
   DELETE FROM restore_test_status WHERE vm = old.vm AND destination = old.destination
   AND NOT EXISTS (SELECT 1 FROM vm_backup b WHERE b.vm = old.vm AND +b.destination = old.destination);
+END;
+CREATE TRIGGER usage_vm_backup_added AFTER INSERT ON vm_backup WHEN new.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_backup_changed AFTER UPDATE OF project, deleter, policy ON vm_backup WHEN new.project <> old.project OR new.deleter <> old.deleter OR new.policy <> old.policy BEGIN
+  INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_backup_deleted AFTER DELETE ON vm_backup WHEN old.policy = '' BEGIN
+  INSERT INTO usage_change VALUES ('backup', old.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE vm_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, vm_name TEXT NOT NULL, project TEXT NOT NULL,
@@ -826,10 +1106,24 @@ CREATE INDEX vm_backup_deleter ON vm_backup (deleter) WHERE deleter <> '';
 CREATE INDEX vm_backup_name ON vm_backup (vm_name, vm);
 CREATE INDEX vm_backup_of_deleted_vm ON vm_backup (policy, vm_deleted_at_ms, id) WHERE vm_deleted_at_ms > 0;
 CREATE INDEX vm_backup_order ON vm_backup (created_index, id);
+CREATE INDEX vm_backup_project ON vm_backup (project);
 CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_deletion (
+  vm TEXT PRIMARY KEY, project TEXT NOT NULL, at_ms INTEGER NOT NULL, purge_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
+CREATE TRIGGER usage_vm_disk_added AFTER INSERT ON vm_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_disk_changed AFTER UPDATE OF size_bytes ON vm_disk WHEN new.size_bytes <> old.size_bytes BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_disk_deleted AFTER DELETE ON vm_disk WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER vm_disk_booked AFTER INSERT ON vm_disk BEGIN
   INSERT INTO pool_load SELECT new.pool, node, new.size_bytes FROM vm WHERE id = new.vm
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -862,6 +1156,17 @@ CREATE TRIGGER ha_running AFTER INSERT ON vm_found WHEN new.state = 'running' BE
 END;
 CREATE TRIGGER ha_started AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
   UPDATE ha_vm SET start_moves = 0 WHERE vm = new.vm AND start_moves > 0;
+END;
+CREATE TRIGGER usage_vm_found_added AFTER INSERT ON vm_found WHEN (new.state IN ('running', 'paused')) IS NOT
+  (SELECT running FROM usage_interval WHERE object = new.vm AND until_ms = 253402300800000) BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_found_changed AFTER UPDATE OF state ON vm_found WHEN new.state <> old.state BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_found_deleted AFTER DELETE ON vm_found WHEN (old.state IN ('running', 'paused')) IS NOT
+  (SELECT running FROM usage_interval WHERE object = old.vm AND until_ms = 253402300800000) BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER vm_crashed AFTER INSERT ON vm_found
 WHEN new.state = 'crashed' AND EXISTS (SELECT 1 FROM vm WHERE id = new.vm AND power = 'on') BEGIN
@@ -945,7 +1250,25 @@ CREATE TABLE vm_nic (
   tap TEXT NOT NULL, bridge TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_nic_network ON vm_nic (network);
+CREATE TRIGGER usage_vm_option_added AFTER INSERT ON vm_option WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_option_deleted AFTER DELETE ON vm_option WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
+  UPDATE vm SET ssh_keys = '[]', user_data = '' WHERE id = old.vm;
+  DELETE FROM user_data_draft WHERE vm = old.vm;
+  UPDATE vm_task SET task = json_remove(task, '$.ssh_keys')
+    WHERE vm = old.vm AND kind IN ('vm.rebuild', 'vm.replicated-rebuild');
+END;
+CREATE TABLE vm_owner (
+  vm TEXT PRIMARY KEY, customer TEXT NOT NULL, since_index INTEGER NOT NULL DEFAULT 0,
+  since_ms INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_owner_customer ON vm_owner (customer);
+CREATE INDEX vm_owner_new ON vm_owner (since_index) WHERE since_index = 0;
 CREATE TRIGGER reserve_pages_booked AFTER INSERT ON vm_pinning WHEN new.huge_bytes > 0 BEGIN
   DELETE FROM node_reserve WHERE node IN (new.node);
   INSERT INTO node_reserve SELECT node, max(largest) AS node_bytes, max(total) AS domain_bytes FROM (
@@ -989,9 +1312,24 @@ END;
 CREATE TRIGGER surplus_released AFTER DELETE ON vm_surplus BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu WHERE node = old.node;
 END;
+CREATE TRIGGER usage_vm_surplus_added AFTER INSERT ON vm_surplus WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_surplus_deleted AFTER DELETE ON vm_surplus WHEN true BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_surplus (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_suspension (
+  vm TEXT PRIMARY KEY, is_own INTEGER NOT NULL, reason TEXT NOT NULL, at_ms INTEGER NOT NULL, resumes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER usage_vm_task_added AFTER INSERT ON vm_task WHEN new.kind IN ('vm.snapshot', 'vm.rebuild', 'vm.restore-test') BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_task_deleted AFTER DELETE ON vm_task WHEN old.kind IN ('vm.snapshot', 'vm.rebuild', 'vm.restore-test') BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
 , cancelled_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;

@@ -208,16 +208,15 @@ class ReaderPool:
             self._idle_connections.put(db)
 
     def _run_in_transaction(self, db: apsw.Connection, fetch: Callable[[Reader], T]) -> T:
-        db.execute("BEGIN")
         try:
+            db.execute("BEGIN")  # if it is interrupted, the transaction may have begun
             return fetch(Reader(db, self._later_tables))
         finally:
             # ROLLBACK may be interrupted as well, and the connection would be useless inside a transaction. SQLite
             # checks the deadline only once in so many steps, so the second one is not interrupted.
-            with contextlib.suppress(apsw.InterruptError):
-                db.execute("ROLLBACK")
-            if db.in_transaction:
-                db.execute("ROLLBACK")
+            while db.in_transaction:
+                with contextlib.suppress(apsw.InterruptError):
+                    db.execute("ROLLBACK")
 
     def close(self) -> None:
         """End the threads and close all connections."""

@@ -76,6 +76,13 @@ async def test_interrupted_read_leaves_no_transaction_open(database: Database) -
             database.commit()
 
 
+async def test_read_that_begins_after_its_deadline_leaves_no_transaction_open(database, monkeypatch) -> None:
+    """On a busy host, the deadline can pass before BEGIN. That is then interrupted too, once in some 1,300 reads."""
+    monkeypatch.setattr("girginosvm.state.reader.MAX_INLINE_READ_S", -1.0)
+    for _ in range(4000):
+        assert await database.readers.read_inline(database.index) == 1
+
+
 async def test_cached_result_is_reused_until_the_next_commit(database: Database) -> None:
     for state in range(1, 6):
         results = [await database.readers.read_inline(database.index, cache_key="index") for _ in range(3)]

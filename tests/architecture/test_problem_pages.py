@@ -20,6 +20,9 @@ from girginosvm.features.registry import REGISTRY
 PACKAGE = Path(__file__).parents[2] / "girginosvm"
 # Expressions that compute a problem code, by file, with the codes that they can have. Others fail the test.
 COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
+    ("cli/display/confirmation.py", "f'{noun}-in-use'"): [
+        f"{noun}-in-use" for noun in ("customer", "project", "site", "rack")
+    ],
     ("cli/signing/catalogue.py", "problem.code"): [],
     ("cli/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
     ("features/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers

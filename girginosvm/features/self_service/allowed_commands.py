@@ -31,6 +31,7 @@ from girginosvm.features.network.vpc import CreateVpc, RemoveVpc
 from girginosvm.features.offer.service import OfferKind, is_offered
 from girginosvm.features.reverse_dns.commands import SetReverseName
 from girginosvm.features.self_service import limits, ownership
+from girginosvm.features.self_service.errors import provider_only
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.tenant.credentials import read_only_error
@@ -63,7 +64,7 @@ def check(tx: Tx, command: Command) -> None:
         return
     rule = RULES.get(type(command))
     if rule is None or not _given_fields(command) <= set(rule.fields.split()):
-        raise _provider_only()
+        raise provider_only()
     customer = get_customer(tx, customer_of(tx.actor))
     if customer.is_suspended:
         raise read_only_error()
@@ -87,10 +88,6 @@ def require_not_suspended(db: Database, vm: str) -> None:
 
 def _given_fields(command: Command) -> set[str]:
     return {each.name for each in msgspec.structs.fields(command) if getattr(command, each.name) != each.default}
-
-
-def _provider_only() -> Forbidden:
-    return Forbidden("provider-only", phrase("only your provider can do this"))
 
 
 def _missing(resource: str, value: str) -> NotFound:
@@ -157,7 +154,7 @@ def _check_rebuild(tx: Tx, customer: Customer, command: RebuildVm) -> None:
 def _require_no_hidden_snapshots(tx: Tx, vm: str) -> None:
     """The usual error would ask the tenant to delete snapshots that it cannot see."""
     if len(snapshots_of(tx, vm)) > len(ownership.own_snapshots(tx, vm)):
-        raise _provider_only()
+        raise provider_only()
 
 
 def _check_snapshot(tx: Tx, customer: Customer, command: RevertSnapshot | DeleteSnapshot) -> None:
@@ -185,7 +182,7 @@ def _check_growth(tx: Tx, customer: Customer, command: GrowDisk) -> None:
     _require_self_service(tx, customer, command)
     _require_no_hidden_snapshots(tx, command.vm)
     if command.size_gb > limits.plan_disk_gb(tx, command.vm):
-        raise _provider_only()
+        raise provider_only()
 
 
 def _check_firewall(tx: Tx, customer: Customer, command: SetFirewall) -> None:
@@ -208,7 +205,7 @@ def _check_backup(tx: Tx, customer: Customer, command: RunVmBackup) -> None:
 def _check_backup_removal(tx: Tx, customer: Customer, command: RemoveVmBackup) -> None:
     backup = _get_backup(tx, customer, command.backup)
     if backup.policy or backup.protected:
-        raise _provider_only()
+        raise provider_only()
 
 
 def _check_restore(tx: Tx, customer: Customer, command: RestoreBackup) -> None:

@@ -71,10 +71,15 @@ _GENERAL: Final = hide_details(Conflict("request-failed", ""))
 _ABOUT_NAME: Final = ("name-taken", "network-exists", "snapshot-exists")
 
 
+def provider_only() -> Forbidden:
+    """Return the error for a request that tenants cannot make."""
+    return Forbidden("provider-only", phrase("only your provider can do this"))
+
+
 def for_tenant(problem: Problem) -> Problem:
-    """Return an error as a tenant may see it. Its status stays."""
+    """Return an error as a tenant may see it. Its HTTP status stays."""
     if isinstance(problem, NotLicensed):  # even the family would tell of the provider's licences
-        return Forbidden("provider-only", phrase("only your provider can do this"))
+        return provider_only()
     if problem.code in SAFE_CODES:
         # A value is also invalid if it is too large for the node or the pool, as more vCPUs than the host has.
         if problem.detail_message and problem.detail_message.values.keys() & {"node", "pool"}:

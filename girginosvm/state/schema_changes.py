@@ -116,8 +116,8 @@ class SchemaChanges:
         release does not have a step, if a step before it is missing, or if it fails.
         """
         ran: list[str] = []
+        applied = set(_applied_steps(db))
         for step in steps:
-            applied = _applied_steps(db)
             if step in applied:
                 continue
             if step not in self._steps:
@@ -134,6 +134,7 @@ class SchemaChanges:
                 db.execute("INSERT INTO migration VALUES (?, ?, ?)", (step.feature, step.number, step.checksum))
             except apsw.Error as error:
                 raise ApplyHalted(f"migration {step} failed: {type(error).__name__}: {error}") from error
+            applied.add(step)
             ran.append(str(step))
         return tuple(ran)
 

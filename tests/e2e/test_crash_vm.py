@@ -58,13 +58,13 @@ def complete_state(ids: list[str]) -> dict[str, object]:
 @pytest.mark.parametrize(
     ("create_failpoint", "destroy_failpoint"),
     [
-        ("volume.link:before", "domains.power_off:after"),
+        pytest.param("volume.link:before", "domains.power_off:after", marks=pytest.mark.soak),
         ("volume.link:after", "domains.undefine:after"),
-        ("seeds.ensure:after", "volumes.remove:before"),
-        ("filter.apply:after", "seeds.remove:after"),
-        ("domains.define:after", "volumes.remove:after"),
+        pytest.param("seeds.ensure:after", "volumes.remove:before", marks=pytest.mark.soak),
+        pytest.param("filter.apply:after", "seeds.remove:after", marks=pytest.mark.soak),
+        pytest.param("domains.define:after", "volumes.remove:after", marks=pytest.mark.soak),
         ("domains.start:after", "filter.apply:before"),
-        ("program.run:after", "domains.undefine:before"),
+        pytest.param("program.run:after", "domains.undefine:before", marks=pytest.mark.soak),
     ],
 )
 def test_create_and_destroy_survive_kill(

@@ -14,6 +14,7 @@ import pytest
 from cryptography import x509
 
 from tests.support.crash_cases import create_running_vm, create_vm
+from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, create_join_token, is_member, join, membership, request_join
 from tests.support.node_processes import Node, create_qcow2
 
@@ -24,8 +25,8 @@ JOIN_FAILPOINTS = (
     *(f"raft/join.{step}-{part}:before" for part in ("pki", "db", "raft") for step in ("archive", "place")),
     "raft/join.done:before",
 )
-# From each process, and before and after the database was replaced.
-REMOVAL_FAILPOINTS = ("agent/join.ready:after", "raft/join.place-db:before", "raft/join.done:before")
+# While the database is being replaced.
+REMOVAL_FAILPOINTS = ("raft/join.place-db:before",)
 
 
 def change_token(token: str, *, fingerprint: bool) -> str:
@@ -321,7 +322,7 @@ def port_refuses(port: int, context: ssl.SSLContext) -> bool:
             return False
 
 
-@pytest.mark.parametrize("point", JOIN_FAILPOINTS)
+@pytest.mark.parametrize("point", kill_points(JOIN_FAILPOINTS))
 def test_join_survives_kill_at_every_step(start_node: StartNode, point: str) -> None:
     first, second = start_node("n1").ready(), start_node("n2").ready()
     own_cluster = membership(second)["cluster"]
@@ -347,7 +348,7 @@ def test_join_survives_kill_at_every_step(start_node: StartNode, point: str) -> 
     "point",
     [
         "",
-        # Half a minute each. The others are in the long tests, and all of them in the test above.
+        # Half a minute each, so the others are in the long tests.
         *(
             pytest.param(point, marks=() if point in REMOVAL_FAILPOINTS else pytest.mark.soak)
             for point in JOIN_FAILPOINTS

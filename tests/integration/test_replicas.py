@@ -163,7 +163,8 @@ def test_failed_preparation_leaves_vm_on_its_old_disk(pair: Pair, vm: str) -> No
     try:
         operation = prepare(first, vm)
     finally:
-        host_of(second).fail("replicas.ensure", "program-failed", "", times=1)
+        with host_of(second).edit("faults") as faults:
+            faults.clear()
     assert (operation["state"], operation["problem"]["code"]) == ("failed", "program-failed")
     assert "no such module" in operation["problem"]["detail"]
     first.wait_until(lambda: disks_of(first, vm) == before and not disks_of(second, vm), "the copies to be deleted")

@@ -48,7 +48,7 @@ def test_default_model_is_set_given_to_a_vm_changed_there_and_reset(chromium: Br
     expect(page.locator("dt:text-is('CPU model') + dd")).to_have_text("Westmere")
     expect(page.locator("dt:text-is('Machine type') + dd")).to_have_text("pc-q35-7.2")
 
-    page.get_by_role("button", name="Edit…").click()
+    page.get_by_role("button", name="Edit…", exact=True).click()
     page.locator("dialog .form summary").click()
     page.select_option("#f-cpu_model", "Haswell-noTSX")
     page.select_option("#f-machine_type", "pc-q35-7.1")

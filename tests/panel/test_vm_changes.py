@@ -206,6 +206,7 @@ def test_password_of_guest_is_not_shown_in_equivalent_commands(page: Page, node:
     vm = create_vm(node, "guest01")
     node.wait_for(f"/v1/vms/{vm}", lambda body: body["agent"])
     visit(page, f"machines/{vm}")
+    expect(page.locator("#detail .badge")).to_have_text("Running")
     button(page, "More for guest01").click()
     page.get_by_role("menuitem", name="Set password…").click()
     page.fill("#f-password", "very secret")
@@ -359,7 +360,9 @@ def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: N
         expect(page.locator(".detail-body")).to_contain_text("This VM was adopted")
         expect(page.locator(".detail-body").get_by_role("button", name="…")).to_have_count(0)
     button(page, "Edit…").click()
-    expect(page.locator("dialog .row > label")).to_have_text(["Name", "Project", "Tags", "Notes", "External ID"])
+    expect(page.locator("dialog .row > label")).to_have_text(
+        ["Name", "Project", "Anti-affinity group", "Tags", "Notes", "External ID"]
+    )
     page.unroute(f"**/v1/vms/{vm}")
 
 
@@ -368,3 +371,48 @@ def test_viewer_gets_no_console_selection_or_buttons(open_page: Any) -> None:
     expect(page.get_by_role("heading", name="Disk 0")).to_be_visible()
     expect(page.get_by_role("link", name="Console")).to_have_count(0)
     expect(page.locator(".k-select, #detail [data-write]")).to_have_count(0)
+
+
+def test_vm_gets_group_and_protection_against_deletion(page: Page, node: Node) -> None:
+    visit(page, f"machines/{create_vm(node, 'kept01', start=False)}")
+    button(page, "Edit…").click()
+    page.get_by_label("Delete protection").check()
+    page.locator("dialog summary", has_text="More options").click()
+    page.fill("#f-anti_affinity", "databases")
+    submit(page, "kept01")
+    expect(page.locator("#detail")).to_contain_text("Delete protection")
+    expect(page.locator("#detail")).to_contain_text("databases")
+    button(page, "Edit…").click()
+    page.get_by_label("Delete protection").uncheck()
+    page.locator("dialog [type=submit]").click()
+    expect(page.locator("#detail")).not_to_contain_text("Delete protection")
+
+
+def test_administrator_changes_user_plan_and_network(chromium: Browser, node: Node) -> None:
+    node.call("POST", "/v1/users", {"email": "ada@local", "password": PASSWORD, "role": "admin"})
+    node.call("POST", "/v1/plans", {"name": "edited", "vcpu": 1, "memory_mb": 512, "disk_iops": 100})
+    network = node.call("POST", "/v1/networks", {"name": "office", "bridge": "br-office", "cidr": "10.91.0.0/24"})
+    with sign_in(chromium, node, "boss@local") as page:
+        visit(page, "settings")
+        button(page, "Role… ada@local").click()
+        page.select_option("#f-role", "viewer")
+        submit(page, "ada@local were saved")
+        assert node.call("GET", "/v1/users/ada@local")["role"] == "viewer"
+        button(page, "Delete… ada@local").click()
+        page.get_by_label("Keep the tokens").check()
+        submit(page, "ada@local was deleted")
+        expect(button(page, "Role… ada@local")).to_have_count(0)
+
+        button(page, "Edit… edited").click()
+        page.fill("#f-vcpu", "3")
+        page.fill("#f-disk_iops", "")
+        submit(page, "edited were saved")
+        expect(page.locator(".plan-line", has_text="edited").locator(".grow")).to_have_text("3 vCPU, 512 MiB")
+
+        visit(page, f"network/{network['network']}")
+        button(page, "Edit…").click()
+        page.fill("#f-range_end", "10.91.0.99")
+        page.fill("#f-dns", "10.91.0.253")
+        submit(page, "office were saved")
+        expect(page.locator("#detail")).to_contain_text("10.91.0.99")
+        expect(page.locator("#detail")).to_contain_text("10.91.0.253")

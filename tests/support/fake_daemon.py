@@ -79,6 +79,7 @@ class FakeDaemon(FakeCluster):
             "operations": [operation_row(3, "done")],
             "anti_affinity": "",
             "anti_affinity_soft": False,
+            "delete_protection": False,
             "placement": placement_of(row.get("node", "n1")),
         }
         return web.json_response({**row, **details})

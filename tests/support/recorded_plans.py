@@ -8,7 +8,7 @@ from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm_plan.commands import AddPlan, RemovePlan
+from girginosvm.features.vm_plan.commands import AddPlan, ChangePlan, RemovePlan
 from tests.support.feature_engine import FACTS, NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.numa_records import capabilities
@@ -23,6 +23,7 @@ def record_plans(log: LogRecorder) -> None:
     options = {"node": NODE, "plan": "vds-tiny", **{noun: log.id(noun, name) for noun, name in names.items()}}
     vm = log.run(CreateVm(name="dedicated", tpm=True, secure_boot=True, firmware="uefi", **options))["vm"]
     log.expect_refusal("numa-node-full", CreateVm(name="second", **options))
+    log.run(ChangePlan(plan="vds-tiny", vcpu=2, disk_iops=0))
     log.run(RemovePlan(plan="vds-tiny"))
     log.expect_refusal("plan-missing", RemovePlan(plan="vds-tiny"))
     settle(log, vm)
@@ -35,6 +36,10 @@ def record_plans(log: LogRecorder) -> None:
         log.run(command)
         settle(log, vm, state)
     log.run(ChangeVm(vm=vm, plan="", tpm=False))
+    log.expect_refusal("group-apart", ChangeVm(vm=vm, anti_affinity="db"))
+    log.run(ChangeVm(vm=vm, anti_affinity="own", anti_affinity_soft=True, delete_protection=True))
+    assert log.run(DeleteVms(vms=vms, force=True))["accepted"] == 0
+    log.run(ChangeVm(vm=vm, delete_protection=False))
     for command, state in ((StartVms(vms=vms), "running"), (DeleteVms(vms=vms, force=True, purge=True), "gone")):
         log.run(command)
         settle(log, vm, state)

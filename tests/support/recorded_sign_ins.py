@@ -11,6 +11,7 @@ from girginosvm.features.auth.second_factor import commands as factors
 from girginosvm.features.auth.second_factor.service import MAX_FAILURES
 from girginosvm.features.auth.sign_in_settings import SetSignInSettings
 from girginosvm.features.auth.tokens import digest
+from girginosvm.features.auth.user_changes import ChangeUser, RemoveUser
 from girginosvm.features.identity_provider import commands as providers
 from girginosvm.features.identity_provider.records import GroupRole, ProviderSettings
 from tests.support.log_recorder import LogRecorder
@@ -54,6 +55,9 @@ def _record_second_factor(log: LogRecorder) -> None:
     log.run(factors.RemoveSecondFactor(user=user, factor=factor))
     _set_up(log, user)
     log.run(factors.ResetSecondFactor(user=user))
+    _set_up(log, user)
+    log.run(ChangeUser(user=user, role="viewer"))
+    log.run(RemoveUser(user=user))
 
 
 def _record_provider(log: LogRecorder) -> None:

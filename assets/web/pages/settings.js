@@ -14,6 +14,7 @@ import { isAllowed, mayOpenForm } from "../permissions.js";
 import { to } from "../router.js";
 import { loadState, reloadSoon, rowsOf, watch } from "../store.js";
 import { factorButtons, factorText, resetFactor } from "./access/second_factor.js";
+import { changeRole, deleteUser } from "./access/user_dialogs.js";
 import { defaultModelSection } from "./node/processors.js";
 import { retentionSection } from "./retention.js";
 import { planLine } from "./vm/plans.js";
@@ -136,6 +137,7 @@ function userLine(user) {
         button(t("factor-reset"), () => resetFactor(user), { "aria-label": t("factor-reset.do", user) }),
       !user.provider &&
         button(t("password.set-short"), () => setPassword(user), { "aria-label": t("password.set", { name }) }),
+      !user.provider && button(t("user-role"), () => changeRole(user), { "aria-label": `${t("user-role")} ${name}` }),
       user.disabled
         ? button(
             t("enable"),
@@ -143,6 +145,7 @@ function userLine(user) {
             { "aria-label": t("enable.of", { name }) },
           )
         : button(t("disable"), () => disable(user), { "aria-label": t("disable.of", { name }) }),
+      button(t("delete"), () => deleteUser(user), { "aria-label": `${t("delete")} ${name}` }),
     ),
   );
 }

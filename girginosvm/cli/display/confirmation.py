@@ -92,8 +92,8 @@ def _describe_deletion(invocation: Invocation, vm: dict[str, Any]) -> str:
     text = f"would delete {_describe(vm, str(invocation.values.get('vm')))}; {verb} {disks}"
     try:
         _check_refusal("vm delete", vm, invocation.values)
-    except CliError:
-        return f"{text}; needs --force"
+    except CliError as error:
+        return f"this would be refused: {error.detail}" if vm.get("delete_protection") else f"{text}; needs --force"
     return text
 
 
@@ -199,6 +199,10 @@ def _check_refusal(command: str, preview: Any, values: dict[str, Any]) -> None:
     if found := [f"{word} ({preview[key]})" for key, word in _CONTENTS.get(command, {}).items() if preview.get(key)]:
         noun = command.split()[-2]
         raise CliError("InUse", f"{noun}-in-use", f"cannot delete {noun} {preview['name']}: it has {', '.join(found)}")
+    if command == "vm delete" and preview.get("delete_protection"):
+        detail = f"cannot delete VM {preview['name']}: it is protected against deletion"
+        hint = f"end that first: girginosvm vm set {preview['name']} --no-delete-protection"
+        raise CliError("Conflict", "vm-delete-protected", detail, hint=hint)
     is_on = preview.get("desired") == "on" or preview.get("state") == "running"
     if command == "vm delete" and is_on and not values.get("force"):
         name = preview.get("name") or values.get("vm")

@@ -4,7 +4,16 @@ from typing import Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.auth import commands, queries, responses, schema, sessions, sign_in_settings, token_commands
+from girginosvm.features.auth import (
+    commands,
+    queries,
+    responses,
+    schema,
+    sessions,
+    sign_in_settings,
+    token_commands,
+    user_changes,
+)
 from girginosvm.features.auth.second_factor import commands as factor_commands
 from girginosvm.features.auth.second_factor import requests as factor_requests
 
@@ -21,12 +30,15 @@ MANIFEST: Final = Feature(
         sessions.ListOwnSessions,
         sessions.EndOwnSession,
         queries.ListUsers,
+        queries.ShowUser,
         commands.CreateUser,
         commands.CreateFirstAdministrator,
         commands.SetPassword,
         commands.DisableUser,
         commands.EnableUser,
         commands.UnlockUser,
+        user_changes.ChangeUser,
+        user_changes.RemoveUser,
         factor_requests.EnableTotp,
         factor_requests.ConfirmTotp,
         factor_requests.ReplaceRecoveryCodes,
@@ -56,6 +68,8 @@ MANIFEST: Final = Feature(
     admin_permissions=("token", "user", "signin.change"),
     event_messages={
         "user.created": "user {email} was created with the role {role}",
+        "user.changed": "{email} got the role {role}",
+        "user.removed": "user {email} was deleted",
         "user.password-set": "the password of {email} was changed",
         "user.disabled": "user {email} was locked",
         "user.enabled": "user {email} was unlocked",

@@ -159,7 +159,7 @@ class SetPassword(Command, frozen=True, kw_only=True):
 
 
 @since(level=3, before=legacy.no_schedules)
-def _schedules_of(tx: Tx, email: str) -> tuple[RemainingSchedule, ...]:
+def schedules_of(tx: Tx, email: str) -> tuple[RemainingSchedule, ...]:
     """Return the schedules that a user has added, also with one of the user's tokens."""
     authors = {email, *token_ownership.tokens_created_by(tx, email)} - set(token_ownership.RESERVED_NAMES)
     rows = tx.all(
@@ -189,12 +189,7 @@ class DisableUser(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> Disabled:
         account = get_user(tx, self.user)
-        other = tx.one(
-            "SELECT 1 FROM user WHERE role = 'admin' AND disabled = 0 AND id <> ? "
-            "AND id NOT IN (SELECT user FROM external_user) LIMIT 1",  # those depend on their provider
-            (self.user,),
-        )
-        if account.role is Role.ADMIN and other is None:
+        if is_last_administrator(tx, account):
             raise SafetyCheckFailed(
                 "last-administrator",
                 phrase("cannot lock {email}: this is the last active administrator", email=account.email),
@@ -203,7 +198,7 @@ class DisableUser(Command, frozen=True, kw_only=True):
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
         tx.event("user.disabled", "user", self.user, event_text("user.disabled", email=account.email))
         answer = self._revoke_tokens(tx, account)
-        return msgspec.structs.replace(answer, schedules=_schedules_of(tx, account.email))
+        return msgspec.structs.replace(answer, schedules=schedules_of(tx, account.email))
 
     @since(version=2, before=legacy.keep_tokens)
     def _revoke_tokens(self, tx: Tx, account: Account) -> Disabled:
@@ -264,3 +259,12 @@ def get_user(db: Database, user: str) -> Account:
     if account is None:
         raise NotFound("user-missing", phrase("user {user} does not exist", user=user))
     return account
+
+
+def is_last_administrator(db: Database, account: Account) -> bool:
+    """Return whether this is an administrator, and no other local one can sign in."""
+    return account.role is Role.ADMIN and not db.one(
+        "SELECT 1 FROM user WHERE role = 'admin' AND disabled = 0 AND id <> ? "
+        "AND id NOT IN (SELECT user FROM external_user) LIMIT 1",  # those depend on their provider
+        (account.id,),
+    )

@@ -12,9 +12,8 @@ from girginosvm.core.access import Role
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.auth import sign_in_attempts
+from girginosvm.features.auth.deletion import delete_account
 from girginosvm.features.auth.records import Account, find_account, find_account_by_id
-from girginosvm.features.auth.second_factor import service as second_factors
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
@@ -111,9 +110,5 @@ def end_sessions(tx: Tx, provider: str, subject: str | None = None) -> None:
 
 def delete_users(tx: Tx, provider: str) -> None:
     """Delete the users of a provider, with their sessions and second factors."""
-    end_sessions(tx, provider)
     for user in tx.column("SELECT user FROM external_user WHERE provider = ? ORDER BY user", (provider,)):
-        second_factors.delete(tx, user)
-        sign_in_attempts.forget_sources(tx, user)
-        tx.execute("DELETE FROM external_user WHERE user = ?", (user,))
-        tx.execute("DELETE FROM user WHERE id = ?", (user,))
+        delete_account(tx, user)

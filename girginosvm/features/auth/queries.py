@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.action import ListQuery, action
+from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.features.auth import responses, service
+from girginosvm.features.auth.commands import UserRef, get_user
 from girginosvm.features.auth.records import (
     Token,
     find_account,
@@ -76,6 +77,18 @@ class ListTokens(ListQuery, frozen=True, kw_only=True):
             _ListedToken, reader, _TOKENS.format(now=reader.log_time_ms), {**columns, **times}, self
         )
         return responses.Tokens([_to_token(row) for row in rows], next_cursor, reader.applied_index)
+
+
+@action("GET /v1/users/{user}", cli="user show", permission="user.read", summary="Show a user", response=responses.User)
+class ShowUser(Query, frozen=True, kw_only=True):
+    """Shows the role, the number of sessions, and how the user signs in."""
+
+    user: UserRef
+
+    def fetch(self, reader: Reader) -> responses.User:
+        sql = f"SELECT * FROM ({_USERS.format(now=reader.log_time_ms)}) WHERE id = ?"
+        (row,) = reader.load(_ListedUser, sql, (get_user(reader, self.user).id,))
+        return _to_user(row)
 
 
 def resolve_user(reader: Reader, text: str) -> str | None:

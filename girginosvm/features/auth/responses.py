@@ -120,3 +120,11 @@ class Disabled(msgspec.Struct, frozen=True, omit_defaults=True):
     user: str
     tokens: tuple[str, ...] = ()
     schedules: tuple[RemainingSchedule, ...] = ()
+
+
+class UserChanged(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The answer names the user, the API tokens that were revoked, and the user's schedules, which keep running."""
+
+    user: str
+    tokens: tuple[str, ...] = ()
+    schedules: tuple[RemainingSchedule, ...] = ()

@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.vm_external_ids import require_free_external_id
 from girginosvm.features.disk_change.service import require_reachable_standby
 from girginosvm.features.hardware import legacy
+from girginosvm.features.hardware.group_change import change_group
 from girginosvm.features.hardware.plan_change import limits_of_provider, rebook
 from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.features.image import service as images
@@ -26,7 +27,7 @@ from girginosvm.features.reserve.service import keeping_reserve
 from girginosvm.features.uefi.service import forget_variables
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
-from girginosvm.features.vm.commands import Tag
+from girginosvm.features.vm.commands import GROUP_PATTERN, GROUP_PATTERN_HELP, Tag
 from girginosvm.features.vm.desired_state import VmSize
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Vm
@@ -37,8 +38,12 @@ from girginosvm.features.vm_plan.service import Plan, get_plan
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-_LABELS: Final = frozenset({"name", "tags", "notes", "external_id", "project"})
+# These settings change nothing on the host.
+_LABELS: Final = frozenset(
+    {"name", "tags", "notes", "external_id", "project", "anti_affinity", "anti_affinity_soft", "delete_protection"}
+)
 _LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
+GroupName = Annotated[str, field("Anti-affinity group.", pattern=GROUP_PATTERN, pattern_help=GROUP_PATTERN_HELP)]
 
 
 class VmChanged(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -133,6 +138,11 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         Annotated[str, msgspec.Meta(min_length=1, max_length=63)] | None,
         field("Project to move the VM to. It then belongs to the customer of that project.", since=2),
     ] = None
+    anti_affinity: Annotated[
+        GroupName | None, field('Anti-affinity group; "": none. The VM is not moved.', since=2)
+    ] = None
+    anti_affinity_soft: Annotated[bool | None, field("Let it share a node with VMs of its group.", since=2)] = None
+    delete_protection: Annotated[bool | None, field("Refuse to delete the VM, also with --force.", since=2)] = None
 
     def changes(self) -> list[str]:
         """Return the names of the settings that the request gives."""
@@ -250,6 +260,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         labels = {"name": self.name, "tags": tags, "notes": self.notes, "external_id": self.external_id}
         labels["project"] = None if project == row.project else project
         rows.update_vm(tx, self.vm, **{name: value for name, value in labels.items() if value is not None})
+        if self.anti_affinity is not None or self.anti_affinity_soft is not None:
+            change_group(tx, get_vm(tx, self.vm), self.anti_affinity, is_soft=self.anti_affinity_soft)
+        if self.delete_protection is not None:
+            rows.set_delete_protection(tx, self.vm, is_on=self.delete_protection)
 
     def _options(self, tx: Tx, row: Vm, plan: Plan | None) -> VmOptions:
         options = get_options(tx, self.vm)

@@ -1,5 +1,6 @@
 """Commands that create, change and delete networks, and the report of a node that cannot set one up."""
 
+from ipaddress import IPv4Address
 from typing import Annotated, Literal
 
 import msgspec
@@ -7,11 +8,19 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import InUse
 from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
+from girginosvm.core.host.networks import parse_network
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.service import project_for_stranger
 from girginosvm.features.network import creation, legacy
-from girginosvm.features.network.definition import define_network, expand_ranges, invalid, with_single_addresses
+from girginosvm.features.network.definition import (
+    address_range,
+    check_name_servers,
+    define_network,
+    expand_ranges,
+    invalid,
+    with_single_addresses,
+)
 from girginosvm.features.network.overlaps import require_no_overlap
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.network.records import Network, find_network, get_network
@@ -24,6 +33,7 @@ _ADDRESS = r"^$|^[0-9]{1,3}(\.[0-9]{1,3}){3}$"
 _ADDRESS_HELP = "an IPv4 address such as 192.0.2.1"
 _DEVICE = r"^[A-Za-z][A-Za-z0-9_.-]{0,14}$"
 _DEVICE_HELP = "letters, digits and _ . -, beginning with a letter, at most 15 characters"
+_RangeLimit = Annotated[str, msgspec.Meta(max_length=15)]
 Addresses = tuple[Annotated[str, msgspec.Meta(max_length=45)], ...]
 
 
@@ -167,14 +177,18 @@ class ImportNetworks(Command, frozen=True, kw_only=True):
     "POST /v1/networks/{network}/settings",
     cli="net pool set",
     permission="network.create",
-    summary="Change the preset, the node or the single addresses of a network",
+    summary="Change the range, DNS servers, preset or node of a network",
     audit="change network {network}",
     response=dict[str, str],
-    levels=(2,),
-    examples=("girginosvm net pool set extra --add-address 203.0.113.8 --firewall ssh-only",),
+    levels=(2, 3),
+    examples=(
+        "girginosvm net pool set extra --add-address 203.0.113.8 --firewall ssh-only",
+        "girginosvm net pool set lab --dns 9.9.9.9,1.1.1.1 --range-end 10.20.0.200",
+    ),
 )
 class ChangeNetwork(Command, frozen=True, kw_only=True):
-    """VMs that exist keep their addresses and their firewall."""
+    """VMs that exist keep their addresses and their firewall. So a range that leaves out the address of a VM is
+    refused. An existing guest gets new DNS servers with `vm network-reset`."""
 
     network: Annotated[NameOrId, field("Network, by name, bridge or ID.", resource="network")]
     firewall: Annotated[Literal["open", "web", "db", "ssh-only", "locked"] | None, field("Preset for new VMs.")] = None
@@ -182,6 +196,16 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
         Addresses, field("Single addresses to add.", flag="add-address", max_length=1024, separated=True)
     ] = ()
     all_nodes: Annotated[bool, field("Let all nodes have a network that was made for one.")] = False
+    dns: Annotated[
+        Annotated[Addresses, msgspec.Meta(max_length=4)] | None,
+        field('DNS servers, instead of the present ones; "": those of the node.', separated=True, since=2),
+    ] = None
+    range_start: Annotated[
+        _RangeLimit | None, field('First address to assign; "": the first of the network.', since=2)
+    ] = None
+    range_end: Annotated[_RangeLimit | None, field('Last address to assign; "": the last of the network.', since=2)] = (
+        None
+    )
 
     def apply(self, tx: Tx) -> dict[str, str]:
         network = get_network(tx, self.network)
@@ -191,8 +215,32 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
         )
         if self.add_addresses:
             self._add_addresses(tx, network)
+        if self.dns is not None:
+            check_name_servers(AddNetwork(name=network.name, bridge=network.bridge, cidr6=network.cidr6, dns=self.dns))
+            tx.execute("UPDATE network SET dns = ? WHERE id = ?", (msgspec.json.encode(self.dns).decode(), network.id))
+        if self.range_start is not None or self.range_end is not None:
+            self._set_range(tx, network)
         tx.event("network.changed", "network", self.network, event_text("network.changed", name=network.name))
         return {"network": self.network}
+
+    def _set_range(self, tx: Tx, network: Network) -> None:
+        """Check the range as that of a new network is checked, and store it."""
+        if network.addresses or not network.cidr:
+            detail = phrase(
+                "network {network} has no range: it was created without an IPv4 subnet", network=network.name
+            )
+            raise invalid("/range_start", detail)
+        as_new = AddNetwork(
+            name=network.name,
+            bridge=network.bridge,
+            kind=network.kind,
+            gateway=network.gateway,
+            range_start=str(IPv4Address(network.range_start)) if self.range_start is None else self.range_start,
+            range_end=str(IPv4Address(network.range_end)) if self.range_end is None else self.range_end,
+        )
+        start, end = address_range(as_new, parse_network(network.cidr))
+        _require_leases_inside(tx, network, start, end)
+        tx.execute("UPDATE network SET range_start = ?, range_end = ? WHERE id = ?", (start, end, network.id))
 
     def _add_addresses(self, tx: Tx, network: Network) -> None:
         if not network.addresses:
@@ -205,6 +253,23 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
             "UPDATE network SET cidr = ?, addresses = ?, range_start = ?, range_end = ? WHERE id = ?",
             (larger.cidr, larger.addresses, larger.range_start, larger.range_end, network.id),
         )
+
+
+def _require_leases_inside(tx: Tx, network: Network, start: int, end: int) -> None:
+    """Raise InUse if a new range leaves out a lease of the present one. A join may have brought others."""
+    address = tx.value(
+        "SELECT text FROM lease WHERE network = ? AND address BETWEEN ? AND ? AND address NOT BETWEEN ? AND ? "
+        "ORDER BY address, mac LIMIT 1",
+        (network.id, network.range_start, network.range_end, start, end),
+    )
+    if address:
+        detail = phrase(
+            "cannot change the range of network {network}: a VM has {address}, which would be outside it",
+            network=network.name,
+            address=address,
+        )
+        hint = phrase("choose a wider range, or remove that interface; girginosvm ipam leases shows its VM")
+        raise InUse("network-in-use", detail, hint=hint)
 
 
 @action(

@@ -48,7 +48,7 @@ def define_network(command: AddNetwork) -> NetworkDefinition:
             phrase("a VLAN is connected to the bridge; a network of the kind {kind} has none", kind=network.kind),
         )
     network = _with_ipv6(command, network)
-    _check_name_servers(command)
+    check_name_servers(command)
     firewall = default_preset(network) if command.firewall == "auto" else command.firewall
     return msgspec.structs.replace(network, firewall=firewall)
 
@@ -275,7 +275,8 @@ def _with_ipv6(command: AddNetwork, network: NetworkDefinition) -> NetworkDefini
     return msgspec.structs.replace(network, cidr6=str(net), gateway6=str(gateway or own), slaac=command.slaac)
 
 
-def _check_name_servers(command: AddNetwork) -> None:
+def check_name_servers(command: AddNetwork) -> None:
+    """Raise Invalid if a DNS server is no address that the guests of the network can reach."""
     for server in command.dns:
         if ":" in server:
             _ipv6_address("/dns", server)

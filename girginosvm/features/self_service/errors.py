@@ -46,6 +46,7 @@ _SENTENCES: Final[dict[str, Message | str]] = {
     "vm-has-snapshots": phrase("the snapshots of the VM prevent this; delete those that you do not need"),
     "vm-off": phrase("the VM is off; start it first"),
     "vm-running": phrase("the VM has to be off for this; shut it down first"),
+    "vm-delete-protected": phrase("the VM is protected against deletion; contact your provider"),
     "vm-suspended": phrase("the VM is suspended; contact your provider"),
     _NO_CAPACITY.code: _NO_CAPACITY.cause,
     "backup-missing": phrase("there is no such backup"),

@@ -30,6 +30,7 @@ from girginosvm.features.vm.new_hardware import (
     placement_request,
 )
 from girginosvm.features.vm.options import VmOptions, store_options
+from girginosvm.features.vm.records import has_delete_protection
 from girginosvm.features.vm.rows import check_name_free, insert_vm
 from girginosvm.features.vm.service import (
     OperationStarted,
@@ -42,6 +43,8 @@ from girginosvm.features.vm.tasks import require_complete_disks
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
+GROUP_PATTERN = r"^([A-Za-z0-9][A-Za-z0-9_.:-]{0,62})?$"
+GROUP_PATTERN_HELP = "letters, digits and _ . : -, beginning with a letter or digit, at most 63 characters"
 Tag = Annotated[
     str,
     field(
@@ -192,8 +195,8 @@ class CreateVm(Command, frozen=True, kw_only=True):
         str,
         field(
             "Anti-affinity group: its VMs run on different nodes, and in different failure domains where possible.",
-            pattern=r"^([A-Za-z0-9][A-Za-z0-9_.:-]{0,62})?$",
-            pattern_help="letters, digits and _ . : -, beginning with a letter or digit, at most 63 characters",
+            pattern=GROUP_PATTERN,
+            pattern_help=GROUP_PATTERN_HELP,
             form={"group": "place"},
         ),
     ] = ""
@@ -313,6 +316,12 @@ class DestroyVm(Command, frozen=True, kw_only=True):
         if self.force:
             removals.interrupt_work(tx, self.vm)
         row = get_vm(tx, self.vm)
+        if has_delete_protection(tx, self.vm):
+            raise Conflict(
+                "vm-delete-protected",
+                phrase("cannot delete VM {name}: it is protected against deletion", name=row.name),
+                hint=phrase("end that first: girginosvm vm set {name} --no-delete-protection", name=row.name),
+            )
         report = tx.one("SELECT state FROM vm_found WHERE vm = ?", (self.vm,))
         if not self.force and (row.power == "on" or (report and report["state"] == "running")):
             if node := nodes.unreachable_name(tx, row.node):

@@ -93,6 +93,7 @@ HOLDINGS: Final = (
     Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0})),
     Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
     Holding("vm_surplus", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=Copy(), move=Follow()),
+    Holding("vm_delete_protection", vm=Delete(), clone=LEFT_OUT, join=Copy()),
     Holding("vm_foreign", node=Delete()),
     Holding("placement", vm=Delete(), node=Keep(), clone=BY_COMMAND, join=BY_COMMAND, move=Call(_move_placement)),
     Holding(

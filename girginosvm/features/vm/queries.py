@@ -23,6 +23,7 @@ from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import records
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, decode_running_guest
 from girginosvm.features.vm.options import get_options
+from girginosvm.features.vm.records import has_delete_protection
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.suspensions import describe_suspension
@@ -371,6 +372,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
             notes=details.notes,
             anti_affinity=details.anti_affinity,
             anti_affinity_soft=details.anti_affinity_soft,
+            delete_protection=has_delete_protection(reader, self.vm),
             suspension=describe_suspension(reader, self.vm),
             placement=_placement(reader, self.vm),
             operations=recent_operations(reader, self.vm),

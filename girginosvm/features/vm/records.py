@@ -133,3 +133,8 @@ def nics_of(db: Database, vm: str) -> list[Nic]:
 def find_observed(db: Database, vm: str) -> Observed | None:
     """Return the observed state of a VM, or None if its node has not reported yet."""
     return db.load_one(Observed, "SELECT * FROM vm_found WHERE vm = ?", (vm,))
+
+
+def has_delete_protection(db: Database, vm: str) -> bool:
+    """Return whether a VM is protected against deletion."""
+    return db.one("SELECT 1 FROM vm_delete_protection WHERE vm = ?", (vm,)) is not None

@@ -139,6 +139,7 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     notes: str
     anti_affinity: str
     anti_affinity_soft: bool
+    delete_protection: bool = False
     suspension: SuspensionInfo | None = None
     placement: Placement | None
     operations: list[Operation]

@@ -10,7 +10,7 @@ from girginosvm.features.customer.service import ensure_project
 from girginosvm.features.expected_vm.service import require_name_not_reserved
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import legacy
-from girginosvm.features.vm.records import Disk, Nic, Vm
+from girginosvm.features.vm.records import Disk, Nic, Vm, has_delete_protection
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -153,3 +153,11 @@ def move_disk(tx: Tx, vm: str, n: int, pool: str, path: str, disk_format: str, *
 def assume_state(tx: Tx, vm: str, state: str, reason: str) -> None:
     """Set the observed state of a VM that has just moved, until its new node reports."""
     tx.execute("UPDATE vm_found SET state = ?, reason = ? WHERE vm = ?", (state, reason, vm))
+
+
+def set_delete_protection(tx: Tx, vm: str, *, is_on: bool) -> None:
+    """Protect a VM against deletion, or end that."""
+    if not is_on:
+        tx.execute("DELETE FROM vm_delete_protection WHERE vm = ?", (vm,))
+    elif not has_delete_protection(tx, vm):
+        tx.insert("vm_delete_protection", vm=vm, at_ms=tx.log_time_ms)

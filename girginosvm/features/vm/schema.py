@@ -215,4 +215,9 @@ END;
     # guest: a ``RunningGuest`` in JSON; empty until the node has reported one.
     SchemaChange(13, "ALTER TABLE vm_restart ADD COLUMN guest TEXT NOT NULL DEFAULT '';\n", level=3),
     SchemaChange(14, "CREATE INDEX vm_external_id ON vm (external_id) WHERE external_id <> '';\n", level=3),
+    SchemaChange(
+        15,
+        "CREATE TABLE vm_delete_protection (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n",
+        level=3,
+    ),
 )

@@ -1,4 +1,4 @@
-"""The table of plans, with a few to begin with. A plan never changes, so its name is its id."""
+"""The table of plans, with a few to begin with. A plan is never renamed, so its name is its id."""
 
 from typing import Final
 

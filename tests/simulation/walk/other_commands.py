@@ -29,6 +29,7 @@ LEFT_OUT = {
         *("customer", "SuspendCustomer", "UnsuspendCustomer"),
     },
     "it is DeleteDisk at a given time; see test_ownership.py": {"ExpireDisks"},
+    "it changes no VM, like RemovePlan followed by AddPlan": {"ChangePlan"},
     "it only records a download": {"backup_files"},
     "it only records that a script has run": {"script"},
     "it needs a stopped VM with UEFI, and changes no disk; see test_uefi_reset.py": {"ResetUefi"},

@@ -3,6 +3,8 @@ import { fact } from "../../components/detail_panel.js";
 import { withDocumentation } from "../../components/documentation_link.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
+import { editDialog } from "../../components/forms/edit_dialog.js";
+import { smallButton } from "../../components/forms/fields.js";
 import { column, nameColumn, resourcePage } from "../../components/lists/resource_page.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { number, t } from "../../i18n.js";
@@ -47,6 +49,19 @@ function networkDetails(net) {
   ];
 }
 
+function changeNetwork(net) {
+  const hasRange = net.cidr && !net.addresses?.length;
+  editDialog({
+    action: "ChangeNetwork",
+    fixed: { network: net.id },
+    shown: { network: net.name },
+    row: net,
+    fields: hasRange ? ["range_start", "range_end", "dns"] : ["dns"],
+    text: t("net.change.say"),
+    lists: ["networks"],
+  });
+}
+
 /** The page. */
 export const networksPage = (rest) =>
   resourcePage({
@@ -86,6 +101,7 @@ export const networksPage = (rest) =>
             { class: "btn compact", href: `${to("machines", "new")}?network=${encodeURIComponent(net.name)}` },
             t("vm.create"),
           ),
+        writeButton(smallButton(t("vm-set"), () => changeNetwork(net)), "network.create"),
         writeButton(
           h(
             "button",

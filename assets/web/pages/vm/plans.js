@@ -1,6 +1,7 @@
 // Plans, the named sizes of VMs: their texts, and their lines in the settings.
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
+import { editDialog } from "../../components/forms/edit_dialog.js";
 import { toast } from "../../components/toast.js";
 import { mebibytes, number, t } from "../../i18n.js";
 import { reloadSoon } from "../../store.js";
@@ -23,6 +24,20 @@ export const planNote = (plan) =>
   [t(plan.dedicated ? "vm-plan.dedicated.say" : "vm-plan.shared.say"), limitsText(plan)]
     .filter(Boolean)
     .join(` ${t("group.limits")}: `);
+
+function changePlan(plan) {
+  editDialog({
+    action: "ChangePlan",
+    fixed: { plan: plan.name },
+    row: plan,
+    fields: ["vcpu", "memory_mb", "disk_gb", ...LIMITS],
+    hints: { memory_mb: "plan-memory", disk_gb: "plan-disk" },
+    text: t("vm-plan.change.say"),
+    // An emptied field is 0, which means no limit.
+    adjust: (values) => Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value ?? 0])),
+    lists: ["plans"],
+  });
+}
 
 function deletePlan({ name }) {
   actionDialog({
@@ -50,6 +65,7 @@ export function planLine(plan) {
       { class: "grow secondary" },
       [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan)].filter(Boolean).join(" · "),
     ),
+    changeButton(t("vm-set"), "plan.change", () => changePlan(plan), plan.name),
     changeButton(t("tab.traffic"), "plan.change", () => changePlanTraffic(plan), plan.name),
     changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
   );

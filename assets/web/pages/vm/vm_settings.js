@@ -11,13 +11,20 @@ import { path } from "./vm_actions.js";
 import { described, showFailure, vmDialog } from "./vm_dialog.js";
 
 const GROUPS = {
-  what: ["name", "plan", "vcpu", "memory_mb"],
+  what: ["name", "plan", "vcpu", "memory_mb", "delete_protection"],
   boot: ["firmware", "secure_boot", "tpm", "iso", "boot"],
   processor: ["cpu_model", "machine_type"],
   limits: LIMITS,
+  place: ["anti_affinity", "anti_affinity_soft"],
   notes: ["tags", "notes", "external_id"],
 };
-const OWN_HINTS = { firmware: "new-firmware", secure_boot: "new-secure-boot", cpu_model: "new-cpu-model" };
+const FOLDED = ["processor", "limits", "place", "notes"];
+const OWN_HINTS = {
+  firmware: "new-firmware",
+  secure_boot: "new-secure-boot",
+  cpu_model: "new-cpu-model",
+  anti_affinity_soft: "new-soft-group",
+};
 const HARDWARE = ["plan", "vcpu", "memory_mb", ...GROUPS.boot, ...GROUPS.processor, ...LIMITS];
 const ON_STATES = ["starting", "running", "paused", "stopping"];
 
@@ -83,8 +90,8 @@ function settingsDialog(vm, plans, models, machineTypes) {
   // Before its node has reported them, neither can be changed.
   const without = vm.machine_type ? [] : GROUPS.processor;
   const formOptions = vm.adopted
-    ? { groups: ["what", "notes"], without: HARDWARE, overrides }
-    : { groups: ["what", "boot"], folded: ["processor", "limits", "notes"], without, overrides, consequences, locks };
+    ? { groups: ["what", "place", "notes"], without: HARDWARE, overrides }
+    : { groups: ["what", "boot"], folded: FOLDED, without, overrides, consequences, locks };
   vmDialog(vm, "ChangeVm", "vm-set", {
     ...(vm.adopted && { text: t("adopted.say") }),
     formOptions,

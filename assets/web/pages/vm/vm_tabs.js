@@ -187,6 +187,8 @@ export function summaryTab(vm, details) {
       t("fact.tags"),
       details?.tags?.length ? details.tags.map((tag) => [h("span", { class: "tag" }, tag), " "]) : "",
     ),
+    fact(t("field.anti_affinity"), details?.anti_affinity),
+    fact(t("field.delete_protection"), details?.delete_protection ? switchText(true) : ""),
     fact(t("fact.notes"), details?.notes),
     fact(t("fact.external"), details?.external_id),
     fact(t("fact.created"), vm.created_at && time(vm.created_at)),

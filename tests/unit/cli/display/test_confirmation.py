@@ -50,6 +50,7 @@ def test_confirmation_shows_preview_before_question(
     ("words", "path", "preview", "code"),
     [
         ("vm destroy web01", "/v1/vms/web01", VM, "vm-running"),
+        ("vm destroy web01 --force", "/v1/vms/web01", {**VM, "delete_protection": True}, "vm-delete-protected"),
         ("vm destroy web01", "/v1/vms/web01", {**VM, "state": "stopped", "desired": "on"}, "vm-running"),
         (
             "membership remove n1",
@@ -175,6 +176,7 @@ def test_every_destructive_command_has_preview(
         "/v1/customers/x",
         "/v1/customers/x/users/x",
         "/v1/projects/x",
+        "/v1/users/x",
         *(f"/v1/dcim/{kind}/x" for kind in ("sites", "racks", "devices", "cables")),
         "/v1/retention",
         "/v1/backup-destinations/x",

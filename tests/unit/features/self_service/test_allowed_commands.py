@@ -7,8 +7,9 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
+from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import Forbidden, Problem
 from girginosvm.features.customer.commands import ChangeCustomer
 from girginosvm.features.firewall.commands import SetFirewall
 from girginosvm.features.guest.access import AddSshKeys, SetGuestPassword
@@ -193,3 +194,12 @@ async def test_backups_and_vpcs_are_limited_without_a_quota(hosting, code_for) -
     assert code_for(RunVmBackup(vm=hosting.vm, destination=hosting.destination)) == "quota-exceeded"
     codes = [code_for(CreateVpc(name=f"vpc{number}", cidr="10.0.0.0/24", project="acme")) for number in range(20)]
     assert codes == [""] * 19 + ["quota-exceeded"]
+
+
+async def test_neither_tenant_nor_billing_system_ends_a_protection_against_deletion(hosting, code_for) -> None:
+    hosting.run(ChangeVm(vm=hosting.vm, delete_protection=True))
+    end = ChangeVm(vm=hosting.vm, delete_protection=False)
+    assert code_for(end)
+    assert (await hosting.ada.send("DELETE", "/v1/vms/acme-vm", {})).code == "vm-delete-protected"
+    with pytest.raises(Forbidden, match="cannot end a protection"):
+        hosting.engine.run(end, actor=Actor("token", "t", "shop", Role.BILLING))

@@ -7,6 +7,7 @@ method is surrounded by failpoints (``failpoints.py``).
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
@@ -33,6 +34,7 @@ from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.host.tuning_types import HostCapabilities
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbySpec
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.vm_drivers import (
@@ -160,6 +162,19 @@ class Migrations(Protocol):
     async def send(self, spec: MigrationSpec) -> None:
         """Move the VM and return when it is off here and complete, but paused, on the target. After an error it runs
         here as before. Raises PreconditionFailed when this host has a newer generation."""
+        ...
+
+    async def send_stopped(
+        self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
+    ) -> None:
+        """Send the disks of a VM that is off, with its snapshots, and change nothing. Raises HostError or OSError."""
+        ...
+
+    async def receive_stopped(self, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
+        """Write what ``send_stopped`` sends into new volumes of the same formats, and flush them.
+
+        Raises HostError or OSError, or EOFError if the connection ends early.
+        """
         ...
 
     async def copy_disks(self, spec: DiskCopySpec) -> None:

@@ -60,6 +60,7 @@ SINGLE_NODE_FILES = (
     "webhook.py",
     "leftovers.py",
     "serial_log.py",
+    "offline_transfer.py",
     "serial_log_transfer.py",
     "step_executor.py",
     "history_files.py",

@@ -24,6 +24,7 @@ DRIVER_FILES = (
     "hypervisor/lease/",
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",
+    "hypervisor/migration/stopped_disks.py",
     "hypervisor/net/",
     "hypervisor/release/",
     "hypervisor/storage/",

@@ -147,12 +147,11 @@ def test_vms_leave_node_in_maintenance_and_return(pair: Pair, vm: str) -> None:
     first.wait_for(f"/v1/vms/{stopped}", lambda reply: reply["state"] == "stopped")
     first.call("POST", "/v1/nodes/n1/maintenance", {})
     second.wait_for(f"/v1/vms/{vm}", lambda reply: reply["node"] == "n2" and reply["state"] == "running")
-    remaining = first.call("GET", "/v1/nodes/n1/evacuation")["items"]
-    assert ("stays", "it is not running") in [
-        (item["state"], item["detail"]) for item in remaining if item["id"] == stopped
-    ]
+    second.wait_for(f"/v1/vms/{stopped}", lambda reply: reply["node"] == "n2" and reply["state"] == "stopped")
     assert first.call("GET", "/v1/nodes/n2/evacuation")["active"] is False
     first.call("DELETE", "/v1/nodes/n1/maintenance", {})
+    first.wait_for(f"/v1/vms/{stopped}", lambda reply: reply["node"] == "n1" and reply["state"] == "stopped")
+    wait_until_empty(second, stopped)
     first.wait_for(f"/v1/vms/{vm}", lambda reply: reply["node"] == "n1" and reply["state"] == "running")
 
 

@@ -50,8 +50,8 @@ WITH_SNAPSHOT = "to-lvm move-pool replicate resize add-disk rebuild"
 KINDS = {
     "linked-clone": Kind(),
     "full-clone": Kind({"full_copy": True}),
-    "stopped": Kind({"start": False}, refused="migrate to-lvm"),
-    "guest-shut-down": Kind(refused="migrate to-lvm"),
+    "stopped": Kind({"start": False}, refused="to-lvm"),
+    "guest-shut-down": Kind(refused="to-lvm"),
     "two-pools": Kind(request=("disks", {"size_gb": 1, "pool": "third"}), refused="snapshot"),
     "thick": Kind({"pool": "thick"}, refused="snapshot clone resize"),
     "thin": Kind({"pool": "thin"}, refused="snapshot clone resize"),

@@ -40,3 +40,15 @@ def test_vm_is_moved_to_chosen_node_and_can_be_cancelled(open_page: Any, daemon:
     with page.expect_request("**/vm-00101/stop") as request:
         page.get_by_role("alertdialog").get_by_role("button", name="Power off ").click()
     assert request.value.post_data_json == {"force": True}
+
+
+def test_stopped_vm_can_be_moved(open_page: Any, daemon: Any) -> None:
+    before = {key: daemon.fake.rows["vms"]["vm-00102"][key] for key in ("state", "desired")}
+    daemon.change("vm-00102", state="stopped", desired="off")
+    try:
+        page = open_page("#/machines/vm-00102")
+        page.get_by_role("button", name="More for").click()
+        page.get_by_role("menuitem", name="Move to another node…").click()
+        expect(page.get_by_role("alertdialog")).to_contain_text("stays off")
+    finally:
+        daemon.change("vm-00102", **before)

@@ -10,7 +10,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.migration.handover import can_hand_over
+from girginosvm.features.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.migration.start import address_conflict, has_target, standby_of, start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.records import cordons_of
@@ -36,11 +36,11 @@ _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
     ORDER BY o.created_index DESC, o.id LIMIT 1), 0)
   ORDER BY vm.memory_bytes, vm.id"""
 _RUNNING: Final = "vm.power = 'on' AND f.state = 'running' AND f.generation = vm.generation"
-_OFF_AND_REPLICATED: Final = "f.state IN ('stopped', 'crashed') AND vm.id IN (SELECT vm FROM replica_set)"
+_OFF: Final = "f.state IN ('stopped', 'crashed')"
 
 
 def is_evacuated(db: Reader | Tx, node: str) -> bool:
-    """Return whether a node is being evacuated, so that its running VMs have to move away."""
+    """Return whether a node is being evacuated, so that its VMs have to move away."""
     return any(cordon.moves_vms for cordon in cordons_of(db, node))
 
 
@@ -152,7 +152,7 @@ def _can_return(reader: Reader, row: Vm, node: str) -> bool:
 
 def vms_to_move(reader: Reader, node: str) -> list[Vm]:
     """Return the VMs that have to leave a node or to return to it: the running ones, the smallest first, and then the
-    replicated ones that are off."""
+    ones that are off."""
     if is_evacuated(reader, node):
         return _movable_vms(reader, "vm.node = ?", node)
     if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
@@ -162,12 +162,15 @@ def vms_to_move(reader: Reader, node: str) -> list[Vm]:
 
 
 def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:
-    off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF_AND_REPLICATED), params)
+    off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF), params)
     running = reader.load(Vm, _MOVABLE.format(condition=condition, state=_RUNNING), params)
-    return [*running, *(row for row in off if can_hand_over(reader, row))]
+    return [*running, *(row for row in off if can_hand_over(reader, row) or moves_offline(reader, row))]
 
 
 def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:
-    """Return the ``count`` VMs to move next. Those that no node can take come last, so as not to hold up the others."""
+    """Return the ``count`` VMs to move next. Those that no node can take come last, so as not to hold up the others.
+
+    A VM that is off loses nothing if it stays. So it is left out then, and its node reports no error.
+    """
     movable = list(islice((row for row in rows if has_target(reader, row, target=target)), count))
-    return [*movable, *(row for row in rows if row not in movable)][:count]
+    return [*movable, *(row for row in rows if row not in movable and not moves_offline(reader, row))][:count]

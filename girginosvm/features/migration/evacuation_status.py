@@ -11,7 +11,7 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.errors import Problem
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated, lacks_uplink
-from girginosvm.features.migration.handover import can_hand_over
+from girginosvm.features.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.migration.start import address_conflict, group_members, migration_request, space_needed
 from girginosvm.features.needed_copies import DependentVm, vms_that_need
 from girginosvm.features.node import service as nodes
@@ -110,6 +110,7 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
         active = is_evacuated(reader, self.node)
         planner = _Planner(reader)
         rows = reader.load(_ListedVm, _VMS.format(condition="vm.node = ?"), (self.node,))
+        rows.sort(key=lambda row: row.found_state in _OFF)  # running VMs move first, and get the room
         here = [_vm_here(planner, row, is_evacuated=active or self.preview) for row in rows]
         returns = not reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (self.node,))
         condition = (
@@ -159,6 +160,9 @@ def _vm_here(planner: _Planner, row: _ListedVm, *, is_evacuated: bool) -> Evacua
     if reason is None and not is_evacuated:
         reason = _Reason(code="not-evacuated", detail="the node is not being evacuated")
     reason = reason or planner.place(row)
+    if reason and planner.moves_offline(row):  # this code tells clients that the VM does not end with the host
+        detail = f"it is not running, and cannot move: {reason.detail}" if is_evacuated else "it is not running"
+        reason = msgspec.structs.replace(reason, code="vm-off", detail=detail)
     return _evacuated_vm(row, "stays" if reason else "waiting", reason)
 
 
@@ -214,10 +218,14 @@ class _Planner:
         self._disks: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by node and pool
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
+    def moves_offline(self, row: Vm) -> bool:
+        """Return whether a VM is off, and moves by a copy of its files."""
+        return not row.deletion and moves_offline(self._reader, row)
+
     def power_obstacle(self, row: _ListedVm) -> _Reason | None:
-        """Return why a VM cannot move in its present state. A replicated one can also move while it is off."""
+        """Return why a VM cannot move in its present state."""
         moves_off = row.found_state in _OFF and not row.deletion and can_hand_over(self._reader, row)
-        return None if moves_off else _power_obstacle(row)
+        return None if moves_off or self.moves_offline(row) else _power_obstacle(row)
 
     def place(self, row: Vm, *, target: str = "") -> _Reason | None:
         """Reserve a node for a VM. Returns why the VM cannot move, or None if it can."""

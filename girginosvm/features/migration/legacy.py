@@ -45,6 +45,11 @@ def can_hand_over(db: Reader | Tx, row: Vm) -> bool:
     return False
 
 
+def moves_offline(db: Reader | Tx, row: Vm) -> bool:
+    """Copy no VM that is off to another node."""
+    return False
+
+
 def refuse_iso(tx: Tx, row: Vm) -> None:
     """Below level 3 a VM with an ISO image cannot be replicated."""
     if get_options(tx, row.id).iso:

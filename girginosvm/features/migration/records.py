@@ -20,6 +20,7 @@ class Migration(Record, frozen=True, kw_only=True):
     memory_bytes: int  # that has to be copied
     at_ms: int
     generation: int  # of the VM, which keeps it until the migration ends
+    is_offline: bool = False  # the VM is off, and its files are copied to another node
 
 
 class Leftover(Record, frozen=True, kw_only=True, rename={"kind": "moved"}):

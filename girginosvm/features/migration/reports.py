@@ -153,7 +153,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (self.vm, target))
         if is_handover:
             rows.assume_state(tx, self.vm, "stopped", "migrated")
-        elif (observed := find_observed(tx, self.vm)) and observed.state != "stopped":
+        elif (observed := find_observed(tx, self.vm)) and observed.state != "stopped" and not migration.is_offline:
             rows.assume_state(tx, self.vm, "paused", "migration")
         operations.attribute_events(tx, self.vm, generation)
         if target == self.node:
@@ -234,6 +234,16 @@ def cancel_for_power_off(tx: Tx, vm: str) -> None:
     )
     if migration is not None:
         problem = phrase("cancelled, because the VM was stopped or deleted with --force")
+        fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
+
+
+def cancel_for_resumption(tx: Tx, vm: str) -> None:
+    """End the offline migration of a VM whose suspension ends, if there is one. Nobody would start it afterwards."""
+    migration = tx.load_one(
+        Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (vm,)
+    )
+    if migration is not None and migration.is_offline:
+        problem = phrase("cancelled, because the suspension of the VM has ended")
         fail_migration(tx, migration, "migration-cancelled", problem.text, problem)
 
 

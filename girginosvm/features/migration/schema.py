@@ -39,4 +39,6 @@ END;
 """,
         level=3,
     ),
+    # The VM is off, and its files are copied to another node (``offline_transfer.py``).
+    SchemaChange(3, "ALTER TABLE vm_migration ADD COLUMN is_offline INTEGER NOT NULL DEFAULT 0;\n", level=3),
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
 from girginosvm.core.errors import HostError
@@ -29,13 +29,15 @@ def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], m
 
 
 class SnapshotReceiver:
-    """Receives the snapshots of a VM on the target.
+    """Receives the snapshots of a VM on the target, or all files of one that is off.
 
     It accepts only one connection, because later the guest's data is in the same files.
     """
 
-    def __init__(self, socket: str, driver: Snapshots, files: SnapshotFiles) -> None:
-        self._socket, self._driver, self._files = socket, driver, files
+    def __init__(
+        self, socket: str, store: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+    ) -> None:
+        self._socket, self._store = socket, store
         self._server: asyncio.Server | None = None
         self._task: asyncio.Task[None] | None = None
 
@@ -64,7 +66,7 @@ class SnapshotReceiver:
 
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer):
-            await self._driver.receive(self._files, reader, writer)
+            await self._store(reader, writer)
 
 
 async def send_snapshots(

@@ -26,7 +26,9 @@ from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import NewDisk, new_disks
 from girginosvm.features.migration.handover import is_handed_over
+from girginosvm.features.migration.offline_transfer import send_stopped_vm
 from girginosvm.features.migration.outcome import (
+    CANCELLED,
     TARGET_REMOVED,
     end_migration,
     has_lost_target,
@@ -120,6 +122,9 @@ class MigrationSource:
         if await self._context.read(lambda reader: is_handed_over(reader, vm)):
             await self._hand_over(row)
             return
+        if row.is_offline:
+            await self._move_offline(row, steps)
+            return
         if not await self._has_left(vm):
             try:
                 await self._copy(row, steps)
@@ -142,6 +147,21 @@ class MigrationSource:
             return
         await propose_until_known(
             self._context, CompleteMigration(vm=vm, node=self._context.node, generation=row.generation)
+        )
+
+    async def _move_offline(self, row: Migration, steps: StepReporter) -> None:
+        """Copy a VM that is off, and complete its migration. Nothing changes here, so it can end at any moment."""
+        try:
+            await self._copy(row, steps)
+            await self._require_wanted(row)
+        except Problem as problem:
+            reason = await self._reason_to_end(row) or HostError("live-migration-failed", problem.cause)
+            await end_migration(self._context, row, reason)
+            return
+        finally:
+            self._remove_sockets(row.vm)
+        await propose_until_known(
+            self._context, CompleteMigration(vm=row.vm, node=self._context.node, generation=row.generation)
         )
 
     async def _hand_over(self, row: Migration) -> None:
@@ -301,7 +321,9 @@ class MigrationSource:
         )
         log = SerialLogSender(sockets[LOG_SOCKET], self._context.serial_log_path(vm_id))
         try:
-            await self._supervise(row, disks, steps, self._send_until_left(row, spec, sockets[SNAPSHOTS_SOCKET]))
+            socket = sockets[SNAPSHOTS_SOCKET]
+            copy = self._send_stopped(row, socket) if row.is_offline else self._send_until_left(row, spec, socket)
+            await self._supervise(row, disks, steps, copy)
             if reason := await log.finish():
                 self._context.log.warning("serial.incomplete", vm=vm_id, detail=reason)
         finally:
@@ -319,14 +341,22 @@ class MigrationSource:
             self._context.host.migrations.send(spec), self._wait_until_left(spec.vm, is_replicated=not spec.disks)
         )
 
+    def _load_files(self, reader: Reader, row: Migration) -> SnapshotFiles:
+        if is_over(reader, row):  # the VM may have been deleted
+            raise CANCELLED
+        rows = snapshots_of(reader, row.vm)
+        paths = (self._context.host_path(snapshot.memory_path) for snapshot in rows if snapshot.memory_path)
+        return snapshot_files(reader, desired_vm(reader, self._context, row.vm), paths, row.bandwidth_mib_s)
+
+    async def _send_stopped(self, row: Migration, socket: str) -> None:
+        files = await self._context.read(lambda reader: self._load_files(reader, row))
+        await until_first_ends(send_stopped_vm(self._context, row.vm, files, socket), self._raise_when_unwanted(row))
+
     async def _send_snapshots(self, row: Migration, socket: str) -> None:
         vm = row.vm
 
         def load(reader: Reader) -> SnapshotFiles | None:
-            if not (rows := snapshots_of(reader, vm)):
-                return None
-            paths = (self._context.host_path(snapshot.memory_path) for snapshot in rows if snapshot.memory_path)
-            return snapshot_files(reader, desired_vm(reader, self._context, vm), paths, row.bandwidth_mib_s)
+            return self._load_files(reader, row) if snapshots_of(reader, vm) else None
 
         def show(percent: int) -> None:
             self._context.progress[vm] = percent

@@ -13,7 +13,13 @@ from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image import service as images
 from girginosvm.features.migration import legacy
-from girginosvm.features.migration.handover import begin_handover, can_hand_over, is_protected_without_copy
+from girginosvm.features.migration.handover import (
+    begin_handover,
+    can_hand_over,
+    is_protected_without_copy,
+    moves_offline,
+    require_same_formats,
+)
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.node import service as nodes
@@ -152,7 +158,8 @@ def migration_request(
     """
     if replicas.uses_replicas(reader, row.id):
         target = _other_replica(reader, row, target=target, pool="")
-    request = placement_request(reader, row, target=target, live=not can_hand_over(reader, row))
+    is_off = can_hand_over(reader, row) or moves_offline(reader, row)
+    request = placement_request(reader, row, target=target, live=not is_off)
     if not uses_reserve:
         request = _with_uplinks(reader, row, request)
     return msgspec.structs.replace(
@@ -205,7 +212,7 @@ def start_migration(
     bandwidth_mib_s: int = 0,
     uses_reserve: bool = False,
 ) -> OperationStarted:
-    """Start the migration of a running VM, or the handover of a replicated one that is off, after all checks.
+    """Start the migration of a VM, or the handover of a replicated one that is off, after all checks.
 
     Without ``target`` the cluster chooses the node. Memory and space are reserved there. ``uses_reserve`` is for a
     move in place of a failover: a replicated VM may then take all memory that its standby node keeps for failovers,
@@ -213,8 +220,13 @@ def start_migration(
     """
     row = get_vm(tx, vm, allow_deleting=False)
     require_not_migrating(tx, row)
-    is_handover = can_hand_over(tx, row)
-    if not is_handover:
+    is_handover, is_offline = can_hand_over(tx, row), moves_offline(tx, row)
+    if is_offline:
+        _require_movable(tx, row, pool)
+        _require_settled(tx, row)
+        require_same_formats(tx, row, pool)
+        row = _keep_guest_off(tx, row)
+    elif not is_handover:
         _require_running(tx, row)
     _require_reachable(tx, row)
     if target == row.node:
@@ -233,7 +245,7 @@ def start_migration(
         reserved=reserved,
         target=target,
         pool=pool,
-        live=not is_handover,
+        live=not (is_handover or is_offline),
         keeps_uplinks=not uses_reserve,
     )
     target = placement.node
@@ -245,12 +257,7 @@ def start_migration(
         row = begin_handover(tx, row)
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
     pools = _new_pools(tx, row, pool)
-    for disk in disks_of(tx, vm):
-        stays_linked = default_format(storage.get_pool(tx, pools[disk.n]).path) == "qcow2"  # on LVM it is a full copy
-        if disk.image and not disk.full_copy and stays_linked:
-            images.request_copy(tx, disk.image, target)
-    if iso := get_options(tx, vm).iso:
-        images.request_copy(tx, iso, target)
+    _request_images(tx, vm, target, pools)
     _insert_migration(
         tx,
         row,
@@ -263,11 +270,22 @@ def start_migration(
         memory_bytes=booked_size(tx, row).memory_bytes,
         vcpu=booked_size(tx, row).vcpu,
     )
+    if is_offline:
+        tx.execute("UPDATE vm_migration SET is_offline = 1 WHERE vm = ?", (vm,))
     names = {"source": nodes.node_name(tx, row.node), "target": nodes.node_name(tx, target)}
     step = message("step.handover" if is_handover else "step.target-prepares", node=names["target"])
     operation = _start_operation(tx, row, "vm.migrate", step)
     tx.event("vm.migration-asked", "vm", vm, event_text("vm.migration-asked", name=row.name, **names))
     return OperationStarted(vm, operation, target)
+
+
+def _request_images(tx: Tx, vm: str, target: str, pools: dict[int, str]) -> None:
+    for disk in disks_of(tx, vm):
+        stays_linked = default_format(storage.get_pool(tx, pools[disk.n]).path) == "qcow2"  # on LVM it is a full copy
+        if disk.image and not disk.full_copy and stays_linked:
+            images.request_copy(tx, disk.image, target)
+    if iso := get_options(tx, vm).iso:
+        images.request_copy(tx, iso, target)
 
 
 def start_disk_copy(
@@ -458,7 +476,12 @@ def _require_running(tx: Tx, row: Vm) -> None:
             phrase("cannot migrate VM {name}: it is not running", name=row.name),
             hint=phrase("start it first: girginosvm vm start {name}", name=row.name),
         )
-    if found.generation < row.generation:
+    _require_settled(tx, row)
+
+
+def _require_settled(tx: Tx, row: Vm) -> None:
+    found = find_observed(tx, row.id)
+    if found is None or found.generation < row.generation:
         detail = phrase("cannot migrate VM {name} yet: its last request has not been carried out", name=row.name)
         raise Unavailable("vm-busy", detail, retry_after_s=2)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -16,6 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import new_disks, new_memory_paths
+from girginosvm.features.migration.offline_transfer import receive_stopped_vm
 from girginosvm.features.migration.outcome import (
     CANCELLED,
     end_migration,
@@ -73,7 +75,7 @@ class Arrival:
         responsible: after a restart, after an error here, and for a guest that is no longer there.
         """
         host, node, vm = self._context.host, self._context.node, self._prepared
-        if vm is None:
+        if vm is None or self.row.is_offline:
             return
         if await self._context.read(lambda reader: desired_generation(reader, vm.id, node)) != self.row.generation + 1:
             return
@@ -225,8 +227,11 @@ class Arrival:
         listeners.callback(log.close)
         await log.start()
         files: SnapshotFiles = await context.read(load)
-        if files.ids:
-            snapshots = SnapshotReceiver(sockets[SNAPSHOTS_SOCKET], context.host.snapshots, files)
+        if files.ids or row.is_offline:
+            store = partial(context.host.snapshots.receive, files)
+            if row.is_offline:
+                store = partial(receive_stopped_vm, context, self._step_executor.domain_spec(vm), files)
+            snapshots = SnapshotReceiver(sockets[SNAPSHOTS_SOCKET], store)
             listeners.push_async_callback(snapshots.close)
             await snapshots.start()
         channel = await ChannelProcess.start(context, peer=row.source, sockets=sockets, host=context.settings.bind)

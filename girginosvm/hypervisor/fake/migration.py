@@ -1,5 +1,5 @@
 """Migration between fake hosts: the definition of the VM travels over the same encrypted connection as real ones.
-The disks of a fake host have no content to copy."""
+Only the disks of a VM that is off bring their contents along."""
 
 from __future__ import annotations
 
@@ -10,17 +10,28 @@ import tempfile
 from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.guest_state import Guest
+from girginosvm.hypervisor.fake.pools import require_visible
 from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
+
+_SAVED_MEMORY: Final = ("saved_processors", "saved_guests")
+
+
+class _Disk(msgspec.Struct, frozen=True):
+    """A disk on its way. ``snapshots`` has its content in each snapshot that covers it."""
+
+    content: Any
+    snapshots: dict[str, Any]
 
 
 class FakeMigrations:
@@ -58,6 +69,19 @@ class FakeMigrations:
         """See ``Migrations``."""
         cancelled = HostError("libvirt-refused", f"migrating {spec.vm}: the migration was cancelled")
         await self._run(spec.vm, partial(self._send, spec), cancelled)
+
+    async def send_stopped(
+        self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
+    ) -> None:
+        """See ``Migrations``."""
+        await self._state.apply_faults("migrations.send")
+        _send_disks(self._state, files, writer)
+        on_progress(100)
+
+    async def receive_stopped(self, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
+        """See ``Migrations``."""
+        await self._state.apply_faults("migrations.receive")
+        await _receive_disks(self._state, files, reader)
 
     async def copy_disks(self, spec: DiskCopySpec) -> None:
         """See ``Migrations``."""
@@ -186,3 +210,40 @@ class FakeMigrations:
         for vm, server in self._servers.items():
             server.close()
             Path(self.sockets(vm, is_target=True)["libvirt"]).unlink(missing_ok=True)
+
+
+def _send_disks(state: FakeHostState, files: SnapshotFiles, writer: asyncio.StreamWriter) -> None:
+    """See ``Migrations.send_stopped``."""
+    contents, snapshots = state.section("contents"), state.section("snapshots")
+    disks = [
+        _Disk(contents.get(path, ""), {name: held[path] for name, held in snapshots.items() if path in held})
+        for path in _existing_paths(state, files)
+    ]
+    saved = {
+        section: {name: guest for name, guest in state.section(section).items() if name in files.ids}
+        for section in _SAVED_MEMORY
+    }
+    writer.write(msgspec.json.encode((disks, saved)) + b"\n")
+
+
+async def _receive_disks(state: FakeHostState, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
+    """See ``Migrations.receive_stopped``."""
+    disks, saved = msgspec.json.decode(await reader.readuntil(), type=tuple[list[_Disk], dict[str, dict[str, Any]]])
+    for path, disk in zip(_existing_paths(state, files), disks, strict=True):
+        with state.edit("contents") as contents:
+            contents[path] = disk.content
+        with state.edit("snapshots") as snapshots:
+            for name, content in disk.snapshots.items():
+                snapshots.setdefault(name, {})[path] = content
+    for section, entries in saved.items():
+        with state.edit(section) as known:
+            known.update(entries)
+
+
+def _existing_paths(state: FakeHostState, files: SnapshotFiles) -> list[str]:
+    paths = [disk.path for disk in files.disks]
+    require_visible(state, *paths)
+    for path in paths:
+        if path not in state.section("volumes"):
+            raise FileNotFoundError(f"No such file or directory: {path}")
+    return paths

@@ -7,8 +7,10 @@ decides where a VM runs.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 from xml.etree import ElementTree as ET
@@ -18,6 +20,7 @@ import libvirt
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, PowerState
 from girginosvm.core.host.pool_paths import format_of
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
@@ -27,6 +30,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_d
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
+from girginosvm.hypervisor.migration.stopped_disks import receive_disks, send_disks
 from girginosvm.hypervisor.qemu_monitor import job_socket
 
 # Both hosts name the sockets of QEMU alike, so this directory is the same in every environment.
@@ -78,6 +82,16 @@ class LibvirtMigrations:
         await self._connection.call_separately(
             f"migrating {spec.vm}", lambda connection: _send(connection, spec), timeout_s=_MAX_DURATION_S
         )
+
+    async def send_stopped(
+        self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
+    ) -> None:
+        """See ``Migrations``."""
+        await send_disks(files, writer, on_progress)
+
+    async def receive_stopped(self, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
+        """See ``Migrations``."""
+        await receive_disks(files, reader)
 
     async def copy_disks(self, spec: DiskCopySpec) -> None:
         """See ``Migrations``."""

@@ -70,3 +70,43 @@ async def receive_file(path: str, reader: asyncio.StreamReader) -> None:
         await asyncio.to_thread(file.truncate, offset)
     for written in (Path(path), Path(path).parent):
         await asyncio.to_thread(fsync_path, written)
+
+
+async def send_volume(path: str, writer: asyncio.StreamWriter, mib_s: int, on_read: Callable[[int], None]) -> None:
+    """Send a block device without its blocks of zeros, since it shows no holes. Raises OSError."""
+    with open(path, "rb", buffering=0) as file:  # noqa: ASYNC230
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # QEMU writes past the cache
+        offset = 0
+        while data := await asyncio.to_thread(file.read, BLOCK_BYTES):
+            if data != bytes(len(data)):
+                writer.write(_HEADER.pack(offset, len(data)) + data)
+                await writer.drain()
+                if mib_s:
+                    await asyncio.sleep(len(data) / (mib_s * MIB))
+            offset += len(data)
+            on_read(len(data))
+    writer.write(_HEADER.pack(offset, 0))
+    await writer.drain()
+
+
+async def receive_volume(path: str, reader: asyncio.StreamReader) -> None:
+    """Fill a block device that reads as zeros, and flush it.
+
+    Raises OSError, also if it is smaller than the original, or EOFError if the connection ends early.
+    """
+    with open(path, "r+b") as file:  # noqa: ASYNC230
+        size = file.seek(0, os.SEEK_END)
+
+        def write(offset: int, data: bytes) -> None:
+            file.seek(offset)
+            file.write(data)
+            file.flush()
+
+        while True:
+            offset, length = _HEADER.unpack(await reader.readexactly(_HEADER.size))
+            if offset + length > size:
+                raise OSError(errno.ENOSPC, "the new volume is smaller than the original", path)
+            if not length:
+                break
+            await asyncio.to_thread(write, offset, await reader.readexactly(length))
+        await asyncio.to_thread(os.fsync, file.fileno())

@@ -51,6 +51,7 @@ _BEGINNINGS = {
     "disk.deleted": ("disk.delete-asked",),
 }
 _POWER_OFF = ("StopVm", "StopVms", "DestroyVm", "DeleteVms", "SuspendVm", "SuspendCustomer")
+_RESUME = ("UnsuspendVm", "UnsuspendCustomer")
 
 
 class Request(NamedTuple):
@@ -120,8 +121,8 @@ class Audit:
                 self._last_actor[event.subject_id, result] = request
         if request and request.command in ("RemoveMember", "RecordRecovery"):
             return  # a user who ends the work of another one keeps their own name
-        if request and request.command in _POWER_OFF and event.kind == "vm.migration-failed":
-            return  # so does one who ends a migration with --force
+        if request and request.command in (*_POWER_OFF, *_RESUME) and event.kind == "vm.migration-failed":
+            return  # so does one who ends a migration with --force, or by the end of a suspension
         if event.kind == "vm.task-failed" and event.text.endswith("taken over by its standby node"):
             return  # and the node or user that takes a VM over
         if event.kind == "vm.restored":

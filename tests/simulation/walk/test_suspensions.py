@@ -68,9 +68,10 @@ def test_suspended_vm_stays_off_under_a_schedule_a_revert_a_move_and_a_restore()
         ):
             await step(run, command, **fields)
             assert hosts_of_web(run) == [], command
-        assert await run.do("MigrateVm", vm="web", target="h2") == "vm-off"
+        await step(run, "MigrateVm", vm="web", target="h2")
+        assert hosts_of_web(run) == []
         await step(run, "UnsuspendVm", vm="web")
-        assert hosts_of_web(run) == ["h1"]
+        assert hosts_of_web(run) == ["h2"]
 
     run_sequence(sequence)
 

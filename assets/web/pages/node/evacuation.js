@@ -68,6 +68,7 @@ function verdict(node, evacuation) {
               : timeLeft(evacuation),
         }
       : { kind: "ok", title: t("evacuated.over", values), text: "" };
+  if (!running && moving.length) return { kind: "work", title: t("evacuated.copying", values), text: timeLeft(evacuation) };
   if (!running) return quorumWarning(node) ?? { kind: "ok", title: t("evacuated.off", values), text: "" };
   if (moving.length) return { kind: "work", title: t("evacuated.not-yet", values), text: timeLeft(evacuation) };
   return { kind: "attn", title: t("evacuated.not-yet", values), text: "" };
@@ -121,8 +122,9 @@ function detail(vm, migration, isOver) {
       operationProgress(migration),
       h("span", { class: "muted" }, translatedElement(migration.step_said, migration.step)),
     ];
-  // The state of a VM that is off says it already.
-  if (vm.code && !(vm.state === "stays" && vm.code === "vm-off")) {
+  // The state of a VM that is off says it already, unless something keeps it from moving.
+  const isOnlyOff = vm.state === "stays" && vm.code === "vm-off" && !vm.reasons.length && !vm.retry_at;
+  if (vm.code && !isOnlyOff) {
     const [reason, more] = whyNot(vm);
     return [reason, more && [" ", h("span", { class: "muted" }, more)]];
   }

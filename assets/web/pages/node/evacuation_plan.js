@@ -34,9 +34,10 @@ function nodeReasons(reasons) {
 /** Why a VM does not move, and what to do next: [a sentence, further sentences]. */
 export function whyNot(vm) {
   const reason = findText(`stays.${vm.code}`) ?? errorText(vm);
+  const advice = vm.state === "stays" && vm.code === "vm-off" ? "" : findText(`stays.next.${vm.code}`);
   const next = vm.retry_at
     ? t("stays.retry", { time: timeOfDay(Date.parse(vm.retry_at)) })
-    : findText(`stays.next.${vm.code}`) ?? (isStuck(vm) ? t("stays.next") : "");
+    : advice ?? (isStuck(vm) ? t("stays.next") : "");
   return [reason, [vm.reasons.length > 0 && nodeReasons(vm.reasons), next].filter(Boolean).join(" ")];
 }
 

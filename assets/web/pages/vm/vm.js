@@ -332,7 +332,7 @@ function menuItems(vm, isOn, visit) {
   const item = (key, iconName, permission, run, danger = false) =>
     isAllowed(permission) && { text: t(key), icon: iconName, action: () => run(vm), danger };
   const isRunning = vm.state === "running";
-  const canMove = isRunning || handoverNode(vm);
+  const canMove = isRunning || vm.state === "stopped" || handoverNode(vm);
   const hasPower = isOn || vm.desired === "on";
   const groups = [
     [

@@ -124,7 +124,7 @@ export function targetChoice(vm, { except = "", offersAny = true } = {}) {
   };
 }
 
-/** Move a running VM to another node, or a replicated one that is off to its standby node. */
+/** Move a VM to another node, or a replicated one that is off to its standby node. */
 export function migrate(vm) {
   const node = handoverNode(vm);
   if (node) {
@@ -135,6 +135,7 @@ export function migrate(vm) {
   const target = targetChoice(vm);
   confirmAction(vm, "migrate", (form) => sendAction(vm, "migrate", target.requestBody(form), "said.migrate"), {
     ...target,
+    ...(vm.state === "stopped" && { text: t("migrate.say.stopped", { name: vm.name }) }),
     verb: "migrate",
   });
 }

@@ -38,9 +38,8 @@ def evacuation(engine):
 def test_stopped_replicated_vm_leaves_for_the_maintenance_and_returns(engine):
     create_members(engine)
     vm = stopped_vm(engine, "web")
-    stopped_vm(engine, "plain", replicated=False)
     engine.run(BeginMaintenance(node=FIRST))
-    assert evacuation(engine) == {"web": ("waiting", ""), "plain": ("stays", "vm-off")}
+    assert evacuation(engine) == {"web": ("waiting", "")}
     assert next_moves(engine.reader, FIRST) == (MoveVmAway(vm=vm, node=FIRST),)
     engine.run(MoveVmAway(vm=vm, node=FIRST), node=FIRST)
     complete(engine, vm)
@@ -72,10 +71,11 @@ def test_vm_of_an_unreachable_node_is_not_handed_over(engine):
         engine.run(MigrateVm(vm=vm))
 
 
-def test_stopped_vm_stays_at_feature_level_2():
+@pytest.mark.parametrize("replicated", [True, False])
+def test_stopped_vm_stays_at_feature_level_2(replicated):
     engine = Engine(level=2)
     create_members(engine)
-    vm = stopped_vm(engine, "web")
+    vm = stopped_vm(engine, "web", replicated=replicated)
     engine.run(BeginMaintenance(node=FIRST))
     assert (next_moves(engine.reader, FIRST), evacuation(engine)) == ((), {"web": ("stays", "vm-off")})
     with pytest.raises(Problem, match="it is not running"):

@@ -1,0 +1,52 @@
+"""The disks of a VM that is off are copied between real files. A file stands for a logical volume."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.vm_types import SnapshotFiles
+from girginosvm.core.parsing.units import MIB
+from girginosvm.hypervisor.migration.stopped_disks import receive_disks, send_disks
+from girginosvm.hypervisor.storage import qemu_img
+
+CONTENT = b"QFI\xfb" + bytes(3 * MIB) + b"marker"
+
+
+def files(path):
+    disk = VolumeSpec(path=str(path), format=path.suffix[1:], size_bytes=len(CONTENT))
+    return SnapshotFiles(ids=(), disks=(disk,), memory_paths=())
+
+
+async def copy(old, new, *, end=None):
+    """Copy a disk over a connection that breaks at byte ``end``, and return the number of bytes that were sent."""
+    sent, reader = bytearray(), asyncio.StreamReader()
+    await send_disks(files(old), SimpleNamespace(write=sent.extend, drain=lambda: asyncio.sleep(0)), lambda _: None)
+    reader.feed_data(sent[:end])
+    reader.feed_eof()
+    await receive_disks(files(new), reader)
+    return len(sent)
+
+
+async def test_volume_arrives_completely_without_its_zeros_or_fails(tmp_path):
+    old, new = tmp_path / "old.raw", tmp_path / "new.raw"
+    old.write_bytes(CONTENT)
+    new.write_bytes(bytes(len(CONTENT)))
+    assert await copy(old, new) < 2 * MIB
+    assert new.read_bytes() == CONTENT
+    with pytest.raises(EOFError):
+        await copy(old, new, end=-1)
+    new.write_bytes(bytes(MIB))
+    with pytest.raises(OSError, match="smaller"):
+        await copy(old, new)
+
+
+async def test_file_keeps_its_snapshots_and_loses_the_bitmaps_of_backups(tmp_path):
+    old, new = tmp_path / "old.qcow2", tmp_path / "new.qcow2"
+    await qemu_img.change_disk("create", "-f", "qcow2", str(old), "4M")
+    await qemu_img.change_disk("snapshot", "-c", "first", str(old))
+    await qemu_img.change_disk("bitmap", "--add", str(old), "backup")
+    await copy(old, new)
+    assert await qemu_img.list_snapshots(str(new)) == ["first"]
+    assert "bitmaps" not in (await qemu_img.describe(str(new), "qcow2"))["format-specific"]["data"]

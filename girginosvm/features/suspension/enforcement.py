@@ -12,6 +12,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Problem
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.customer.service import customer_of_vm
+from girginosvm.features.migration.reports import cancel_for_resumption
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.power import StartVm, StopVm
 from girginosvm.features.vm.records import Vm, find_vm
@@ -68,6 +69,7 @@ def end(tx: Tx, vm: Vm, suspension: Suspension) -> str:
         return ""
     try:
         with tx.savepoint(), tx.as_version(_POWER_COMMAND_VERSION):
+            cancel_for_resumption(tx, vm.id)
             return StartVm(vm=vm.id).apply(tx).operation
     except Problem as problem:
         tx.event("vm.resume-failed", "vm", vm.id, event_text("vm.resume-failed", name=vm.name, why=problem.detail))

@@ -32,7 +32,8 @@ class Devices(Protocol):
         ...
 
     async def grow_disk(self, vm: str, disk: DiskSpec, size_bytes: int) -> None:
-        """Enlarge a file, also while the VM runs, or tell the guest that a block device has grown. Never shrinks it."""
+        """Enlarge a file or a logical volume, also while the VM runs, or tell the guest that a replicated disk has
+        grown. No disk is made smaller."""
         ...
 
     async def read_definition(self, vm: str) -> Definition:

@@ -40,6 +40,13 @@ def test_restored_disk_has_no_old_data_where_the_backup_has_zeros(seen: Any, poo
     assert seen["restored"][pool] == [f"{9 * MIB} b'restored'"]
 
 
+@pytest.mark.parametrize("pool", ["/dev/vg0", "/dev/vg0/tp0"])
+def test_enlarged_disk_keeps_its_data_and_has_no_old_data(seen: Any, pool: str) -> None:
+    size_bytes, content = seen["grown"][pool]
+    assert (size_bytes, len(content)) == (16 * MIB, len(CONTENT))
+    assert content.encode("latin-1") == CONTENT
+
+
 def test_own_complete_disks_are_listed_with_rounded_size(seen: Any) -> None:
     """Thin disks use no space of the volume group itself."""
     disks = [(disk["path"], disk["size_bytes"], disk["allocated_bytes"]) for disk in seen["observed"]]

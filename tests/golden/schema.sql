@@ -834,6 +834,13 @@ END;
 CREATE TRIGGER snapshot_freed AFTER DELETE ON snapshot BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER snapshot_parts_deleted BEFORE DELETE ON snapshot BEGIN
+  DELETE FROM snapshot_part WHERE vm = old.vm AND snapshot = old.id;
+END;
+CREATE TRIGGER snapshot_resized AFTER UPDATE OF booked_bytes ON snapshot BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes + new.booked_bytes - old.booked_bytes
+    WHERE pool = new.pool AND node = new.node;
+END;
 CREATE TRIGGER usage_snapshot_added AFTER INSERT ON snapshot WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;
@@ -844,6 +851,25 @@ CREATE TABLE snapshot (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, note TEXT NOT NULL,
   consistency TEXT NOT NULL, memory_path TEXT NOT NULL, hardware TEXT NOT NULL, schedule TEXT NOT NULL,
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL, processor TEXT NOT NULL DEFAULT '', UNIQUE (vm, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE snapshot_later_disk (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, PRIMARY KEY (vm, snapshot, n)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER snapshot_part_booked AFTER INSERT ON snapshot_part BEGIN
+  INSERT INTO pool_load SELECT new.pool, node, new.booked_bytes FROM snapshot WHERE id = new.snapshot
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+  UPDATE pool_load SET booked_bytes = booked_bytes - new.booked_bytes
+    WHERE (pool, node) = (SELECT pool, node FROM snapshot WHERE id = new.snapshot);
+END;
+CREATE TRIGGER snapshot_part_freed AFTER DELETE ON snapshot_part BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes
+    WHERE pool = old.pool AND node = (SELECT node FROM snapshot WHERE id = old.snapshot);
+  UPDATE pool_load SET booked_bytes = booked_bytes + old.booked_bytes
+    WHERE (pool, node) = (SELECT pool, node FROM snapshot WHERE id = old.snapshot);
+END;
+CREATE TABLE snapshot_part (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
+  PRIMARY KEY (vm, snapshot, n)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE storage_health (
   node TEXT NOT NULL, kind TEXT NOT NULL, key TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
@@ -1234,7 +1260,7 @@ CREATE TABLE vm_migration (
   state TEXT NOT NULL CHECK (state IN ('preparing', 'copying')), pool TEXT NOT NULL, port INTEGER NOT NULL,
   root TEXT NOT NULL, detect_zeroes INTEGER NOT NULL, bandwidth_mib_s INTEGER NOT NULL, cancelled INTEGER NOT NULL,
   memory_bytes INTEGER NOT NULL, vcpu INTEGER NOT NULL, disk_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL
-) STRICT, WITHOUT ROWID;
+, is_offline INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
 CREATE TRIGGER migration_disk_booked AFTER INSERT ON vm_migration_disk BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;

@@ -46,18 +46,18 @@ class Kind(NamedTuple):
     refused: str = ""
 
 
-WITH_SNAPSHOT = "to-lvm move-pool replicate resize add-disk rebuild"
+WITH_SNAPSHOT = "to-lvm move-pool replicate rebuild"
 KINDS = {
     "linked-clone": Kind(),
     "full-clone": Kind({"full_copy": True}),
     "stopped": Kind({"start": False}, refused="to-lvm"),
     "guest-shut-down": Kind(refused="to-lvm"),
-    "two-pools": Kind(request=("disks", {"size_gb": 1, "pool": "third"}), refused="snapshot"),
-    "thick": Kind({"pool": "thick"}, refused="snapshot clone resize"),
-    "thin": Kind({"pool": "thin"}, refused="snapshot clone resize"),
+    "two-pools": Kind(request=("disks", {"size_gb": 1, "pool": "third"})),
+    "thick": Kind({"pool": "thick"}, refused="snapshot clone"),
+    "thin": Kind({"pool": "thin"}, refused="snapshot clone"),
     "replicated": Kind(
         request=("replicas", {"target": "n2"}),
-        refused="to-lvm move-pool replicate snapshot clone resize add-disk rebuild",
+        refused="to-lvm move-pool replicate snapshot clone",
     ),
     "snapshot": Kind(request=("snapshots", {"name": "old"}), refused=WITH_SNAPSHOT),
     "memory-snapshot": Kind(request=("snapshots", {"name": "old", "memory": True}), refused=WITH_SNAPSHOT),

@@ -108,22 +108,33 @@ def test_provisioned_and_measured_memory_have_their_own_names(page: Page, node: 
         expect(page.locator(".capacity .name")).to_contain_text(["Provisioned memory", "Memory in use"])
 
 
-def test_disks_of_vm_with_snapshot_cannot_be_changed_and_say_why(page: Page, node: Node) -> None:
-    vm = create_vm(node, "snapped")
+def test_disk_of_vm_with_snapshot_is_enlarged(page: Page, node: Node) -> None:
+    vm = create_vm(node, "growing")
+    run(node, "POST", f"/v1/vms/{vm}/snapshots", {})
     visit(page, f"machines/{vm}/disks")
+    expect(page.locator("#detail")).to_contain_text("While the VM has snapshots")
+    expect(button(page, "Add disk…")).to_be_enabled()
     button(page, "Enlarge… Disk 0").click()
     page.fill("#f-size_gb", "3")
-    run(node, "POST", f"/v1/vms/{vm}/snapshots", {})  # while the dialog is open
+    page.locator("dialog [type=submit]").click()
+    expect(page.locator("#detail .section-head .end").first).to_have_text("3 GiB")
+
+
+def test_refusal_in_a_dialog_links_to_the_snapshots(page: Page, node: Node) -> None:
+    vm = create_vm(node, "snapped")
+    run(node, "POST", f"/v1/vms/{vm}/snapshots", {})
+    node.call("POST", "/v1/pools", {"name": "vg", "volume_group": "vg0"})
+    visit(page, f"machines/{vm}/disks")
+    button(page, "Add disk…").click()
+    page.fill("#f-size_gb", "3")
+    page.select_option("#f-pool", "vg")
     page.locator("dialog [type=submit]").click()
     expect(page.locator("dialog .form-error:visible p")).to_have_text(
-        ["VM snapped cannot have a disk enlarged while it has snapshots.", "delete each of them first: Snapshots"]
+        ["VM snapped cannot have a disk added on LVM while it has snapshots.", "delete each of them first: Snapshots"]
     )
     page.locator("dialog").get_by_role("link", name="Snapshots").click()
     expect(button(page, "Create snapshot…")).to_be_visible()
-    visit(page, f"machines/{vm}/disks")
-    expect(page.locator("#detail")).to_contain_text("While the VM has snapshots")
-    for name in ("Enlarge… Disk 0", "Add disk…"):
-        expect(button(page, name)).to_be_disabled()
+    node.call("DELETE", "/v1/pools/vg")
 
 
 def test_fields_state_their_own_rule(page: Page, turkish_page: Page, busy_vm: str) -> None:

@@ -19,7 +19,7 @@ import msgspec
 from girginosvm.core.backup.restores import TargetDisk
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.backup.writer import open_for_writing
-from girginosvm.hypervisor.storage import lvm
+from girginosvm.hypervisor.storage import lvm, lvm_growth
 from girginosvm.hypervisor.storage.volumes import HostVolumes
 from tests.support.volume_scenarios import VM, spec
 
@@ -54,6 +54,14 @@ async def restore_into(volumes: HostVolumes, pool: str) -> list[str]:
     return [f"{found.start()} {found[0][:20]!r}" for found in re.finditer(rb"[^\0]+", content)]
 
 
+async def grow_in_use(path: str) -> tuple[int, str]:
+    """Enlarge a disk that is open. Returns its size, and its content without the zeros at the end."""
+    with await asyncio.to_thread(open, path, "rb") as disk:
+        await lvm_growth.grow(path, 16 * MIB)
+        content = disk.read()
+    return len(content), content.rstrip(b"\0").decode("latin-1")
+
+
 async def use_pools(image: str) -> dict[str, Any]:
     """Create a disk in each pool from the image, and delete both."""
     volumes, seen = HostVolumes(Path("/")), {}
@@ -67,6 +75,7 @@ async def use_pools(image: str) -> dict[str, Any]:
     seen["observed"] = await volumes.observe(POOLS[0])
     seen["thin_pool"] = await volumes.facts(POOLS[1])
     seen["leftovers"] = await volumes.remove_leftovers(POOLS[0])
+    seen["grown"] = {disk.pool: await grow_in_use(disk.path) for disk in disks}
     for disk in disks:
         await volumes.remove(disk.path)
     seen["restored"] = {pool: await restore_into(volumes, pool) for pool in POOLS}

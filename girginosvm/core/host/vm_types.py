@@ -25,13 +25,15 @@ class Definition(msgspec.Struct, frozen=True, kw_only=True):
 
 class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A snapshot inside the qcow2 files ``disks``. ``memory_path``: the file for the guest's memory, or empty.
-    ``domain``: the VM as it is on this host now, since the memory may have been saved on another one."""
+    ``domain``: the VM as it is on this host now, since the memory may have been saved on another one.
+    ``sizes``: the bytes that each disk must have after a revert, by path, since it may have been enlarged."""
 
     vm: str
     id: str
     disks: tuple[DiskSpec, ...]
     memory_path: str = ""
     domain: DomainSpec | None = None
+    sizes: dict[str, int] = msgspec.field(default_factory=dict)
 
 
 class SnapshotFiles(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +43,11 @@ class SnapshotFiles(msgspec.Struct, frozen=True, kw_only=True):
     disks: tuple[VolumeSpec, ...]
     memory_paths: tuple[str, ...]
     bandwidth_mib_s: int = 0  # 0: no limit
+    absent: frozenset[tuple[str, str]] = frozenset()  # a snapshot, and the path of a disk that was added after it
+
+    def ids_in(self, disk: VolumeSpec) -> tuple[str, ...]:
+        """Return the snapshots that a disk must have."""
+        return tuple(snapshot for snapshot in self.ids if (snapshot, disk.path) not in self.absent)
 
 
 class Counters(msgspec.Struct, frozen=True, kw_only=True):

@@ -18,6 +18,7 @@ from girginosvm.features.hardware import legacy
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import disks as replica_disks
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot import changed_disks
 from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
@@ -47,10 +48,19 @@ def _require_changeable_copies(tx: Tx, row: Vm, what: Message) -> None:
         changes.require_equal_copies(tx, row)
 
 
-@since(level=3, before=legacy.refused_change)
-def _refused_change(tx: Tx, what: Message) -> Message:
-    """Return the words for a refusal. Refusals are stored, so older feature levels keep theirs."""
-    return what
+@since(level=3, before=legacy.get_vm_for_disk_change)
+def _get_vm(tx: Tx, vm: str) -> Vm:
+    """Return a VM whose disks can be added, enlarged or removed."""
+    row = tasks.get_own_vm(tx, vm)
+    _require_changeable_copies(tx, row, phrase("get other disks"))
+    return row
+
+
+@since(level=3, before=legacy.require_growable)
+def _require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
+    if replicas.uses_replicas(tx, row.id) and lvm_names(replica_disks.get_disk(tx, row.id, disk.n).backing)[0]:
+        hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
+        raise Conflict("disk-unsupported", phrase("a replicated disk on LVM cannot be enlarged"), hint=hint)
 
 
 def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
@@ -75,6 +85,7 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
         size = format_size(_get_disk(tx, vm, self.number).size_bytes)
         text = event_text("vm.disk-added", name=vm.name, number=self.number, size=size)
         tx.event("vm.disk-added", "vm", vm.id, text)
+        changed_disks.record_added_disk(tx, vm.id, self.number)
         return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
@@ -103,7 +114,7 @@ class AddDisk(Command, frozen=True, kw_only=True):
     pool: Annotated[str, field("Storage pool; empty: that of the first disk.", resource="pool", max_length=63)] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm, _refused_change(tx, phrase("have a disk added")))
+        row = _get_vm(tx, self.vm)
         disks = disks_of(tx, self.vm)
         number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks})
         if number == MAX_DISKS:
@@ -112,6 +123,8 @@ class AddDisk(Command, frozen=True, kw_only=True):
                 phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
             )
         pool = storage.get_pool(tx, self.pool or disks[0].pool)
+        if default_format(pool.path) != "qcow2":
+            require_no_snapshots(tx, row, phrase("have a disk added on LVM"))
         if replicas.uses_replicas(tx, self.vm):
             backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=self.size_gb * GIB)
             return tasks.start_task(tx, row, AddReplicatedDisk(number=number, backing=backing))
@@ -169,18 +182,15 @@ class GrowDisk(Command, frozen=True, kw_only=True):
     number: Number = 0
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm, _refused_change(tx, phrase("have a disk enlarged")))
+        row = _get_vm(tx, self.vm)
         disk, size_bytes = _get_disk(tx, row, self.number), self.size_gb * GIB
         if size_bytes < disk.size_bytes:
             detail = phrase(
                 "the disk has {size_bytes} and cannot be made smaller", size_bytes=format_size(disk.size_bytes)
             )
             raise Invalid("disk-too-small", detail, errors=(field_error("/size_gb", detail),))
-        is_replicated = replicas.uses_replicas(tx, self.vm)
-        if lvm_names(replica_disks.get_disk(tx, self.vm, disk.n).backing if is_replicated else disk.path)[0]:
-            hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
-            raise Conflict("disk-unsupported", phrase("a disk on LVM cannot be enlarged"), hint=hint)
-        if is_replicated:
+        _require_growable(tx, row, disk)
+        if replicas.uses_replicas(tx, self.vm):
             changes.begin_growth(tx, row, self.number, size_bytes)
             return tasks.start_task(tx, row, GrowReplicatedDisk(number=self.number, size_bytes=size_bytes))
         require_space(tx, row.node, disk.pool, size_bytes - disk.size_bytes)
@@ -198,6 +208,7 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         rows.release_disk(tx, vm, _get_disk(tx, vm, self.number), purge=self.purge)
+        changed_disks.record_removed_disk(tx, vm.id, self.number)
         tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
         return True
 
@@ -223,7 +234,7 @@ class DetachDisk(Command, frozen=True, kw_only=True):
     purge: Annotated[bool, field("Also delete the disk, with all data on it.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_changeable_vm(tx, self.vm, _refused_change(tx, phrase("have a disk removed")))
+        row = _get_vm(tx, self.vm)
         if _get_disk(tx, row, self.number).n == 0:
             hint = phrase("to replace it: girginosvm vm rebuild {name}", name=row.name)
             raise Conflict("disk-unsupported", phrase("the first disk of a VM cannot be removed"), hint=hint)

@@ -1,15 +1,28 @@
 """What the commands that change hardware do differently at earlier feature levels."""
 
-from girginosvm.core.texts.messages import Message
+from girginosvm.core.errors import Conflict
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.vm.records import Vm
+from girginosvm.features.snapshot.service import require_no_snapshots
+from girginosvm.features.vm import tasks
+from girginosvm.features.vm.records import Disk, Vm
 from girginosvm.state.tx import Tx
 
 
-def refused_change(tx: Tx, what: Message) -> Message:
-    """Before level 3, the refusals of all changes of disks had the same words."""
-    return phrase("get other disks")
+def get_vm_for_disk_change(tx: Tx, vm: str) -> Vm:
+    """Below level 3, the disks of a VM that is replicated or has snapshots cannot be changed."""
+    row, what = tasks.get_own_vm(tx, vm), phrase("get other disks")
+    replicas.require_local_disks(tx, row, what)
+    require_no_snapshots(tx, row, what)
+    return row
+
+
+def require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
+    """Below level 3, no disk on LVM can be enlarged."""
+    if lvm_names(disk.path)[0]:
+        hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
+        raise Conflict("disk-unsupported", phrase("a disk on LVM cannot be enlarged"), hint=hint)
 
 
 def request_iso_on_standby(tx: Tx, row: Vm, iso: str) -> None:

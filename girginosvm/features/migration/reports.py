@@ -143,7 +143,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         left = LeftoverKind.TAKEN_OVER if is_handover else LeftoverKind.MOVED
         kind = LeftoverKind.DISKS_REPLACED if target == self.node else left
         _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
-        move_snapshots(tx, self.vm, target, migration.pool, new_memory_paths(tx, migration, row.generation))
+        pools = {disk.number: disk.pool for disk in new}
+        move_snapshots(tx, self.vm, target, pools, new_memory_paths(tx, migration, row.generation))
         rows.next_generation(tx, self.vm, node=target)
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:

@@ -12,6 +12,7 @@ from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.hypervisor.vm_drivers import Snapshots
@@ -25,7 +26,8 @@ def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], m
         for d in vm.disks
     )
     ids = tuple(row.id for row in snapshots_of(reader, vm.id))
-    return SnapshotFiles(ids=ids, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
+    absent = frozenset((each, vm.disk(number).path) for each in ids for number in later_disks(reader, vm.id, each))
+    return SnapshotFiles(ids=ids, absent=absent, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
 
 
 class SnapshotReceiver:

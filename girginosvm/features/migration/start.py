@@ -32,6 +32,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.disks import request_iso
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.reserve import service as reserve
+from girginosvm.features.snapshot.parts import bytes_by_disk
 from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.space import bytes_on_file_system, with_space
@@ -117,10 +118,10 @@ def space_needed(db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "") 
     ``pool`` is the one for all disks; without it, each keeps its own.
     """
     needs, pools = Counter[str](), _new_pools(db, row, pool)
-    has_disks = _has_disks(db, row, target)
+    has_disks, in_snapshots = _has_disks(db, row, target), bytes_by_disk(db, row.id)
     for disk in disks_of(db, row.id):
-        needs[pools[disk.n]] += 0 if has_disks else disk.size_bytes
-    needs[next(iter(needs))] += snapshot_bytes(db, row)
+        needs[pools[disk.n]] += 0 if has_disks else disk.size_bytes + in_snapshots[disk.n]
+    needs[next(iter(needs))] += snapshot_bytes(db, row) - in_snapshots.total()
     return needs
 
 
@@ -418,7 +419,7 @@ def _insert_migration(
         source=row.node,
         target=target,
         pool=next(iter(pools.values())),
-        disk_bytes=disk_bytes + snapshot_bytes(tx, row),
+        disk_bytes=disk_bytes + snapshot_bytes(tx, row) - bytes_by_disk(tx, row.id).total(),
         port=0,
         root="",
         cancelled=0,
@@ -430,8 +431,9 @@ def _insert_migration(
 @since(level=3, before=legacy.insert_disks)
 def _insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], *, needs_space: bool) -> int:
     """Record the pool of each new disk, and book it there. Returns the bytes that are left to book, which are none."""
+    in_snapshots = bytes_by_disk(tx, row.id)
     for disk in disks_of(tx, row.id):
-        booked_bytes = disk.size_bytes if needs_space else 0
+        booked_bytes = disk.size_bytes + in_snapshots[disk.n] if needs_space else 0
         tx.insert("vm_migration_disk", vm=row.id, n=disk.n, node=node, pool=pools[disk.n], booked_bytes=booked_bytes)
     return 0
 

@@ -17,7 +17,6 @@ from girginosvm.features.schedule.records import StoredSchedule
 from girginosvm.features.snapshot.commands import (
     MAX_SNAPSHOTS,
     CreateSnapshot,
-    is_in_one_pool,
     plan_snapshot,
     supports_snapshots,
 )
@@ -46,15 +45,6 @@ def _stored_cron(tx: Tx, text: str) -> str:
 @since(level=3)
 def _record_author(tx: Tx, schedule: str) -> None:
     tx.execute("UPDATE schedule SET created_by = ? WHERE id = ?", (tx.actor.name, schedule))
-
-
-@since(level=3)
-def _require_one_pool(tx: Tx, vm: Vm) -> None:
-    if not is_in_one_pool(tx, vm.id):
-        detail = phrase(
-            "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool", vm=vm.name
-        )
-        raise Conflict("snapshot-unsupported", detail)
 
 
 @action(
@@ -86,12 +76,10 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
         row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
         if self.keep and self.what != "snapshot":
             raise _invalid("/keep", phrase("--keep is for snapshots only"))
-        if self.what == "snapshot":
-            if row.adopted or not supports_snapshots(tx, self.vm):
-                raise Conflict(
-                    "snapshot-unsupported", phrase("the disks of VM {name} cannot have snapshots", name=row.name)
-                )
-            _require_one_pool(tx, row)
+        if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
+            raise Conflict(
+                "snapshot-unsupported", phrase("the disks of VM {name} cannot have snapshots", name=row.name)
+            )
         if len(service.schedules_of(tx, self.vm)) >= MAX_SCHEDULES:
             raise _invalid(
                 "/vm",

@@ -180,7 +180,6 @@ def _check_change(tx: Tx, customer: Customer, command: ChangeVm) -> None:
 
 def _check_growth(tx: Tx, customer: Customer, command: GrowDisk) -> None:
     _require_self_service(tx, customer, command)
-    _require_no_hidden_snapshots(tx, command.vm)
     if command.size_gb > limits.plan_disk_gb(tx, command.vm):
         raise provider_only()
 

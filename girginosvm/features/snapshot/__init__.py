@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.snapshot import clone, commands, queries, schema
 
@@ -27,6 +27,8 @@ MANIFEST: Final = Feature(
     holdings=(
         # Snapshots are in the pool and on the node of their VM's disks.
         Holding("snapshot", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=BY_COMMAND, move=Keep()),
+        Holding("snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy()),
+        Holding("snapshot_part", vm=Delete(), pool=Keep(), clone=LEFT_OUT, join=Copy()),
     ),
     handlers=_handlers,
     event_messages={

@@ -20,6 +20,7 @@ from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot import legacy, service
+from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.space import with_space
@@ -113,13 +114,13 @@ class CloneVm(Command, frozen=True, kw_only=True):
             raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source.name}")
         snapshot = service.get_snapshot(tx, self.vm, self.snapshot).id if self.snapshot else ""
         clone = tx.new_id()
-        self._insert_clone(tx, source, clone)
+        later = later_disks(tx, self.vm, snapshot)
+        self._insert_clone(tx, source, clone, [disk for disk in disks_of(tx, self.vm) if disk.n not in later])
         task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)
         tasks.start_task(tx, source, task)
         return tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
 
-    def _insert_clone(self, tx: Tx, source: Vm, clone: str) -> None:
-        disks = disks_of(tx, self.vm)
+    def _insert_clone(self, tx: Tx, source: Vm, clone: str, disks: list[Disk]) -> None:
         pools, needs = _pools_of_copies(tx, disks), Counter[str]()
         for disk in disks:
             needs[pools[disk.n]] += disk.size_bytes

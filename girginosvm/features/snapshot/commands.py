@@ -14,7 +14,8 @@ from girginosvm.features.node.processors import host_processor
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
-from girginosvm.features.snapshot import service
+from girginosvm.features.snapshot import legacy, parts, service
+from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.queries import SnapshotRef
 from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.storage import service as storage
@@ -25,6 +26,7 @@ from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_SNAPSHOTS: Final = 64
 
@@ -34,9 +36,11 @@ def supports_snapshots(tx: Tx, vm: str) -> bool:
     return not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND format <> 'qcow2' LIMIT 1", (vm,))
 
 
-def is_in_one_pool(tx: Tx, vm: str) -> bool:
-    """Whether all disks of a VM are in the same pool, where the space of a snapshot that stays is booked."""
-    return len({disk.pool for disk in disks_of(tx, vm)}) == 1
+@since(level=3, before=legacy.require_suitable_disks)
+def _require_suitable_disks(tx: Tx, vm: Vm) -> None:
+    if not supports_snapshots(tx, vm.id):
+        detail = phrase("VM {vm} cannot have snapshots: a disk is replicated or on LVM", vm=vm.name)
+        raise Conflict("snapshot-unsupported", detail)
 
 
 def _hardware(tx: Tx, vm: Vm) -> str:
@@ -47,7 +51,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
     """
     nics = tx.all("SELECT mac, network, address FROM vm_nic WHERE vm = ? ORDER BY n", (vm.id,))
     options = get_options(tx, vm.id)
-    parts = (vm.vcpu, vm.memory_bytes, vm.firmware, options.iso, options.instance)
+    usual = (vm.vcpu, vm.memory_bytes, vm.firmware, options.iso, options.instance)
     pinning = find_pinning(tx, vm.id, vm.node)
     rare = (
         options.secure_boot and "secure-boot",
@@ -55,7 +59,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
         options.watchdog and "watchdog",
         pinning and msgspec.json.encode(pinning.layout).decode(),
     )
-    return " ".join(map(str, (*parts, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
+    return " ".join(map(str, (*usual, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
 def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
@@ -87,7 +91,8 @@ def _record(tx: Tx, kind: str, vm: Vm, snapshot: str) -> None:
 class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     """Creates a snapshot of all disks of a VM, and of its memory if ``memory_path`` is set.
 
-    ``available_bytes`` is how much the pool can reserve for it. ``keep`` is how many snapshots its schedule keeps.
+    ``available_bytes`` is how much the first disk's pool can reserve for it. ``keep`` is how many snapshots its
+    schedule keeps.
     """
 
     kind = "vm.snapshot"
@@ -118,6 +123,12 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             at_ms=tx.log_time_ms,
         )
         service.insert_snapshot(tx, vm.id, vm.node, snapshot)
+        shares = [
+            parts.SnapshotPart(vm=vm.id, snapshot=self.id, n=disk.n, pool=disk.pool, booked_bytes=int(size))
+            for disk in disks_of(tx, vm.id)
+            if (size := result.get(parts.result_key(disk.n)))
+        ]
+        parts.insert_parts(tx, shares)
         if self.memory_path:
             service.set_saved_processor(tx, self.id, processors.guest_processor(tx, vm))
         _record(tx, "vm.snapshot-created", vm, self.name)
@@ -133,11 +144,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     Without a name, the snapshot is named after the time.
     """
     disks = disks_of(tx, vm.id)
-    if not supports_snapshots(tx, vm.id) or not is_in_one_pool(tx, vm.id):
-        detail = phrase(
-            "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool", vm=vm.name
-        )
-        raise Conflict("snapshot-unsupported", detail)
+    _require_suitable_disks(tx, vm)
     name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
     existing = service.snapshots_of(tx, vm.id)
     if any(row.name == name for row in existing):
@@ -176,8 +183,8 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     examples=("girginosvm vm snapshot create web01 --name pre-upgrade",),
 )
 class CreateSnapshot(Command, frozen=True, kw_only=True):
-    """The guest agent, if there is one, flushes the file systems first. A VM with snapshots cannot be replicated or get
-    other disks. A snapshot is no backup: it is lost with the disk."""
+    """The guest agent, if there is one, flushes the file systems first. A VM with snapshots cannot be replicated or
+    rebuilt. A snapshot is no backup: it is lost with the disk."""
 
     vm: VmRef
     name: Annotated[
@@ -229,7 +236,7 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
 )
 class RevertSnapshot(Command, frozen=True, kw_only=True):
     """A running VM is powered off, and boots again. With saved memory the guest continues where it was, also if the VM
-    is off now. All snapshots stay, also later ones."""
+    is off now. All snapshots stay, also later ones. Disks keep their size, and those added since keep their data."""
 
     vm: VmRef
     snapshot: SnapshotRef
@@ -238,7 +245,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
         memory_path = snapshot.memory_path if self.memory else ""
-        if memory_path and snapshot.hardware != _hardware(tx, row):
+        if memory_path and (snapshot.hardware != _hardware(tx, row) or later_disks(tx, self.vm, snapshot.id)):
             detail = phrase(
                 "the memory in snapshot {snapshot} does not fit: VM {name} was changed since",
                 snapshot=snapshot.name,
@@ -269,7 +276,7 @@ class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         for snapshot in self.memory_paths:
             _record(tx, "vm.snapshot-deleted", vm, service.get_snapshot(tx, vm.id, snapshot).name)
-            tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
+            service.delete_snapshot(tx, vm.id, snapshot)
         return False
 
 

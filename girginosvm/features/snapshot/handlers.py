@@ -14,20 +14,36 @@ from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.clone import CopyDisksTask
 from girginosvm.features.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
+from girginosvm.features.snapshot.parts import result_key
+from girginosvm.features.storage.service import pool_capacity
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler
+from girginosvm.features.vm.records import disks_of
 from girginosvm.features.vm.tasks import TaskResult
+from girginosvm.state.reader import Reader
 
 
 def _spec(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSpec:
     disks = tuple(disk_spec(work.vm, disk) for disk in work.vm.disks)
     memory_path = memory_path and work.node.host_path(memory_path)
     return SnapshotSpec(vm=work.vm.id, id=snapshot, disks=disks, memory_path=memory_path)
+
+
+async def _spec_to_read(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSpec:
+    """Describe a snapshot without the disks that were added after it."""
+    later = await work.node.read(lambda reader: later_disks(reader, work.vm.id, snapshot))
+    disks = [disk for disk in work.vm.disks if disk.number not in later]
+    return replace(
+        _spec(work, snapshot, memory_path),
+        disks=tuple(disk_spec(work.vm, disk) for disk in disks),
+        sizes={disk.path: disk.size_bytes for disk in disks},
+    )
 
 
 @contextlib.contextmanager
@@ -41,11 +57,10 @@ def _explaining_full_pool(work: TaskContext, consequence: Message | str) -> Iter
     except HostError as error:
         if "No space left" not in error.detail and "Disk quota" not in error.detail:
             raise
+        pools = sorted({disk.pool for disk in work.vm.disks})  # the error does not say which of them
         raise HostError(
             "disk-full",
-            phrase(
-                "the storage pool {pool} is full; {consequence}", pool=work.vm.disks[0].pool, consequence=consequence
-            ),
+            phrase("the storage pool {pool} is full; {consequence}", pool=" | ".join(pools), consequence=consequence),
         ) from error
 
 
@@ -55,22 +70,44 @@ async def _require_pools(work: TaskContext, _: object) -> None:
         await work.node.host.volumes.observe(pool)
 
 
+def _available_bytes(reader: Reader, work: TaskContext) -> dict[int, int]:
+    """Return how much the pool of each disk can still reserve on this node, by the number of the disk."""
+    return {
+        disk.n: max(0, space.available_bytes)
+        for disk in disks_of(reader, work.vm.id)
+        if (space := pool_capacity(reader, disk.pool).nodes.get(work.node.node))
+    }
+
+
+async def _measure_disks(work: TaskContext, task: CreateSnapshotTask) -> dict[int, int]:
+    """Return the size of the data in each disk, by its number. Raises HostError if a pool cannot reserve that much."""
+    available = await work.node.read(lambda reader: _available_bytes(reader, work))
+    available[work.vm.disks[0].number] = task.available_bytes
+    used: dict[int, int] = {}
+    for pool in sorted({disk.pool for disk in work.vm.disks}):
+        allocated = {volume.path: volume.allocated_bytes for volume in await work.node.host.volumes.observe(pool)}
+        here = {d.number: min(d.size_bytes, allocated.get(d.path, 0)) for d in work.vm.disks if d.pool == pool}
+        needed_bytes, available_bytes = sum(here.values()), available.get(min(here), 0)
+        if needed_bytes > available_bytes:
+            sizes = phrase(
+                "{allocated_bytes}, and its pool has {available_bytes} left",
+                allocated_bytes=format_size(needed_bytes),
+                available_bytes=format_size(available_bytes),
+            )
+            raise HostError("pool-full", phrase("no snapshot was created: it can grow to {sizes}", sizes=sizes))
+        used |= here
+    return used
+
+
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
     """Create a snapshot, and return its consistency and the space to book."""
     host, spec = work.node.host, _spec(work, task.id, task.memory_path)
-    allocated = {volume.path: volume.allocated_bytes for volume in await host.volumes.observe(work.vm.disks[0].pool)}
-    allocated_bytes = sum(min(disk.size_bytes, allocated.get(disk.path, 0)) for disk in work.vm.disks)
-    if allocated_bytes > task.available_bytes:
-        sizes = phrase(
-            "{allocated_bytes}, and its pool has {available_bytes} left",
-            allocated_bytes=format_size(allocated_bytes),
-            available_bytes=format_size(task.available_bytes),
-        )
-        raise HostError("pool-full", phrase("no snapshot was created: it can grow to {sizes}", sizes=sizes))
+    used = await _measure_disks(work, task)
+    shares = {result_key(number): size for number, size in used.items() if number and size}
     if task.memory_path:
         await work.show(message("step.saving-memory"))
     with _explaining_full_pool(work, phrase("no snapshot was created")):
-        return {"consistency": await host.snapshots.create(spec), "allocated_bytes": allocated_bytes}
+        return {"consistency": await host.snapshots.create(spec), "allocated_bytes": sum(used.values()), **shares}
 
 
 async def remove_new_snapshot(work: TaskContext, task: CreateSnapshotTask) -> None:
@@ -79,7 +116,7 @@ async def remove_new_snapshot(work: TaskContext, task: CreateSnapshotTask) -> No
 
 
 async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
-    spec = replace(_spec(work, task.id, task.memory_path), domain=work.steps.domain_spec(work.vm))
+    spec = replace(await _spec_to_read(work, task.id, task.memory_path), domain=work.steps.domain_spec(work.vm))
     await work.node.host.snapshots.revert(spec)
 
 
@@ -103,7 +140,7 @@ async def _load_clone(work: TaskContext, task: CopyDisksTask) -> DesiredVm:
 
 
 async def _copy_disks(work: TaskContext, task: CopyDisksTask) -> None:
-    snapshots, spec = work.node.host.snapshots, _spec(work, task.snapshot)
+    snapshots, spec = work.node.host.snapshots, await _spec_to_read(work, task.snapshot)
     clone, step = await _load_clone(work, task), message("step.copying-disks")
     with _explaining_full_pool(work, phrase("no clone was created")):
         if task.is_temporary:

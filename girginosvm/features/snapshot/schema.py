@@ -1,4 +1,4 @@
-"""The table of snapshots."""
+"""The tables of snapshots."""
 
 from typing import Final
 
@@ -31,4 +31,44 @@ END;
     ),
     # ``processor`` is the GuestProcessor of the guest in saved memory; empty without memory, or if it is not known.
     SchemaChange(2, "ALTER TABLE snapshot ADD COLUMN processor TEXT NOT NULL DEFAULT '';\n", level=3),
+    # Disk ``n`` was added to the VM after the snapshot was made, so the snapshot is not in it.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE snapshot_later_disk (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, PRIMARY KEY (vm, snapshot, n)
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
+    # A part moves a share of its snapshot's booking into the pool of disk ``n``.
+    SchemaChange(
+        4,
+        """
+CREATE TABLE snapshot_part (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
+  PRIMARY KEY (vm, snapshot, n)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER snapshot_part_booked AFTER INSERT ON snapshot_part BEGIN
+  INSERT INTO pool_load SELECT new.pool, node, new.booked_bytes FROM snapshot WHERE id = new.snapshot
+    ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
+  UPDATE pool_load SET booked_bytes = booked_bytes - new.booked_bytes
+    WHERE (pool, node) = (SELECT pool, node FROM snapshot WHERE id = new.snapshot);
+END;
+CREATE TRIGGER snapshot_part_freed AFTER DELETE ON snapshot_part BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes - old.booked_bytes
+    WHERE pool = old.pool AND node = (SELECT node FROM snapshot WHERE id = old.snapshot);
+  UPDATE pool_load SET booked_bytes = booked_bytes + old.booked_bytes
+    WHERE (pool, node) = (SELECT pool, node FROM snapshot WHERE id = old.snapshot);
+END;
+CREATE TRIGGER snapshot_parts_deleted BEFORE DELETE ON snapshot BEGIN
+  DELETE FROM snapshot_part WHERE vm = old.vm AND snapshot = old.id;
+END;
+CREATE TRIGGER snapshot_resized AFTER UPDATE OF booked_bytes ON snapshot BEGIN
+  UPDATE pool_load SET booked_bytes = booked_bytes + new.booked_bytes - old.booked_bytes
+    WHERE pool = new.pool AND node = new.node;
+END;
+""",
+        level=3,
+    ),
 )

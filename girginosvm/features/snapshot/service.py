@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
+from girginosvm.features.snapshot.parts import insert_parts, parts_of
 from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.records import Vm, disks_of
@@ -62,6 +63,12 @@ def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> N
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
 
 
+def delete_snapshot(tx: Tx, vm: str, snapshot: str) -> None:
+    """Delete the rows of a snapshot, which releases its space."""
+    tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
+    tx.execute("DELETE FROM snapshot_later_disk WHERE vm = ? AND snapshot = ?", (vm, snapshot))
+
+
 def append_id_to_name(tx: Tx, vm: str, name: str) -> None:
     """Rename the snapshot of a VM that has this name, if there is one, by appending the end of its ID."""
     sql = "UPDATE snapshot SET name = substr(name, 1, 54) || '-' || substr(id, -8) WHERE vm = ? AND name = ?"
@@ -88,7 +95,7 @@ def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
 def leave_in_disks(tx: Tx, vm: Vm) -> None:
     """Forget the snapshots of a VM that gets other disks. Its node deletes the files with their saved memory."""
     for row in snapshots_of(tx, vm.id):
-        tx.execute("DELETE FROM snapshot WHERE id = ?", (row.id,))
+        delete_snapshot(tx, vm.id, row.id)
         if row.memory_path:
             columns = {"pool": row.pool, "image": "", "vm_name": vm.name, "vm": vm.id}
             storage.retain_disk(tx, vm.node, row.memory_path, size_bytes=vm.memory_bytes, **columns)
@@ -114,11 +121,17 @@ def snapshot_bytes(db: Reader | Tx, vm: Vm) -> int:
     return sum(row.booked_bytes + (vm.memory_bytes if row.memory_path else 0) for row in rows)
 
 
-def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str, str]) -> None:
-    """Record that the snapshots of a VM are on another node now. ``memory_paths`` has the new files, by snapshot."""
+def move_snapshots(tx: Tx, vm: str, node: str, pools: dict[int, str], memory_paths: dict[str, str]) -> None:
+    """Record that the snapshots of a VM are on another node now.
+
+    ``pools`` has the new pool of each disk, by its number. ``memory_paths`` has the new files, by snapshot.
+    """
+    parts = [msgspec.structs.replace(part, pool=pools[part.n]) for part in parts_of(tx, vm)]
     for row in snapshots_of(tx, vm):
         tx.execute("DELETE FROM snapshot WHERE id = ?", (row.id,))  # triggers move the booked space
-        moved = msgspec.structs.replace(row, node=node, pool=pool, memory_path=memory_paths.get(row.id, ""))
+        moved = msgspec.structs.replace(
+            row, node=node, pool=pools[min(pools)], memory_path=memory_paths.get(row.id, "")
+        )
         tx.insert(
             "snapshot", **{name: value for name, value in msgspec.structs.asdict(moved).items() if name != "processor"}
         )
@@ -126,3 +139,4 @@ def move_snapshots(tx: Tx, vm: str, node: str, pool: str, memory_paths: dict[str
         # Memory that an earlier release has saved is taken to fit the node that had it.
         if row.memory_path and not row.processor and (host := host_processor(tx, row.node)):
             set_saved_processor(tx, row.id, GuestProcessor(model=HOST_MODEL, machine_type="").started_on(host))
+    insert_parts(tx, parts)

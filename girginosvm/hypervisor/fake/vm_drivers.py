@@ -110,14 +110,14 @@ class FakeSnapshots:
         await self._state.apply_faults("snapshots.revert")
         self._domains.require_responding(spec.vm)
         require_visible(self._state, *(disk.path for disk in spec.disks))
-        snapshot = self._state.section("snapshots").get(spec.id)
-        if snapshot is None:
-            raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {spec.disks[0].path}")
+        snapshot = self._state.section("snapshots").get(spec.id, {})
+        if missing := [disk.path for disk in spec.disks if disk.path not in snapshot]:
+            raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {missing[0]}")
         if not self._domains.has_guest(spec.vm):
             self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         self._domains.kill(spec.vm)
         with self._state.edit("contents") as contents:
-            contents.update(snapshot)
+            contents.update({disk.path: snapshot[disk.path] for disk in spec.disks})
         if spec.memory_path:
             guest = msgspec.convert(self._state.section("saved_processors").get(spec.id), GuestProcessor | None)
             require_runnable(self._state, guest)
@@ -144,6 +144,8 @@ class FakeSnapshots:
         await self._state.apply_faults("snapshots.export")
         require_visible(self._state, source.path, target.path)
         found = self._state.section("snapshots")[snapshot] if snapshot else self._state.section("contents")
+        if snapshot and source.path not in found:
+            raise HostError("program-failed", f"qemu-img failed: {source.path} has no snapshot {snapshot}")
         with self._state.edit("contents") as contents:
             contents[target.path] = found.get(source.path, "")
 
@@ -153,7 +155,7 @@ class FakeSnapshots:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.send")
         snapshots = self._state.section("snapshots")
-        contents = {name: [snapshots[name][disk.path] for disk in files.disks] for name in files.ids}
+        contents = [{name: snapshots[name][disk.path] for name in files.ids_in(disk)} for disk in files.disks]
         saved = {
             section: {name: guest for name, guest in self._state.section(section).items() if name in files.ids}
             for section in ("saved_processors", "saved_guests")
@@ -171,7 +173,8 @@ class FakeSnapshots:
             with self._state.edit(section) as saved:
                 saved.update(entries)
         with self._state.edit("snapshots") as snapshots:
-            snapshots.update({name: dict(zip(paths, received[name], strict=True)) for name in files.ids})
+            for name in files.ids:
+                snapshots[name] = {path: disk[name] for path, disk in zip(paths, received, strict=True) if name in disk}
         writer.write(b"\n")
 
 

@@ -12,12 +12,13 @@ import libvirt
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.definition_settings import read_definition
 from girginosvm.hypervisor.libvirt.domain_xml import disk_limits, domain_xml, network_limit, set_disk_path, source_path
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_domain, require_managed
-from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage import lvm_growth, qemu_img
 from girginosvm.hypervisor.storage.directory_pool import disk_size
 
 _LIVE: Final = libvirt.VIR_DOMAIN_AFFECT_LIVE
@@ -52,14 +53,10 @@ class LibvirtDevices:
                 domain.blockResize(disk.path, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
             return True
 
-        if await self._connection.call(f"enlarging {disk.path}", grow_in_use):
-            return
-        try:
-            present_bytes = await asyncio.to_thread(disk_size, Path(disk.path), disk.format)
-        except OSError as error:
-            raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
-        if present_bytes < size_bytes:
-            await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
+        if all(lvm_names(disk.path)):
+            await lvm_growth.grow(disk.path, size_bytes)
+        if not await self._connection.call(f"enlarging {disk.path}", grow_in_use):
+            await grow_file(disk, size_bytes)
 
     async def read_definition(self, vm: str) -> Definition:
         """See ``Devices``."""
@@ -72,6 +69,16 @@ class LibvirtDevices:
     async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:
         """See ``Devices``."""
         await self._connection.call(f"pinning {vm}", lambda connection: _avoid_cpus(connection, vm, cpus))
+
+
+async def grow_file(disk: DiskSpec, size_bytes: int) -> None:
+    """Enlarge a disk that no guest has open, unless it has this size already."""
+    try:
+        present_bytes = await asyncio.to_thread(disk_size, Path(disk.path), disk.format)
+    except OSError as error:
+        raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
+    if present_bytes < size_bytes:
+        await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
 
 
 def _avoid_cpus(connection: Any, vm: str, cpus: frozenset[int]) -> None:

@@ -23,6 +23,7 @@ from girginosvm.core.host.vm_types import Consistency, SnapshotFiles, SnapshotSp
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.devices import grow_file
 from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, parse_domain, set_disk_path, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories
 from girginosvm.hypervisor.libvirt.guest_agents import BRIEF_TIMEOUT_S, agent_turn, has_agent
@@ -87,6 +88,7 @@ class LibvirtSnapshots:
         await self._with_guest(spec.vm, "powering off", lambda domain: domain.destroy())
         for disk in spec.disks:
             await qemu_img.change_disk("snapshot", "-a", spec.id, *qemu_img.qcow2_options(disk.path))
+            await grow_file(disk, spec.sizes.get(disk.path, 0))  # the snapshot has brought back its own size
         if spec.memory_path:
             await self._connection.call_separately(
                 f"loading the memory of {spec.vm}",

@@ -50,7 +50,7 @@ async def receive_files(files: SnapshotFiles, reader: asyncio.StreamReader, writ
     try:
         for disk in files.disks:
             await receive_file(disk.path, reader)
-            await keep_only_snapshots(disk, files.ids)
+            await keep_only_snapshots(disk, files.ids_in(disk))
             writer.write(b"\n")
         for path in files.memory_paths:
             await receive_file(path, reader)

@@ -11,13 +11,15 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.ids import is_uuid
-from girginosvm.core.parsing.units import MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.process import run_checked
 
 TAG: Final = "girginosvm"
 INCOMPLETE_TAG: Final = "girginosvm-incomplete"
 # A change waits for others in the same volume group, also for one that asks an administrator to confirm it.
 _CHANGE_TIMEOUT_S: Final = 600
+# For the time limit of a copy. Slower disks are faulty.
+_MIN_BYTES_PER_S: Final = 10 * MIB
 _MAX_REPORT_BYTES: Final = 64 * MIB
 # With more in use, a thin pool takes no new disks. Without free metadata it stops all writes.
 _MAX_DATA_PERCENT: Final = 95
@@ -206,6 +208,40 @@ async def create(path: str, thin_pool: str, size_bytes: int) -> None:
     kind = ("--virtualsize", f"{size_bytes}b", "--thinpool", thin_pool) if thin_pool else ("--size", f"{size_bytes}b")
     # It answers yes when LVM finds signatures of an old file system and asks whether to erase them.
     await _change("lvcreate", "--yes", "--addtag", TAG, "--addtag", INCOMPLETE_TAG, "--name", name, *kind, group)
+
+
+def require_ours(volume: LogicalVolume) -> None:
+    """Raise HostError unless girginosvm has created the volume."""
+    if not volume.is_ours:
+        detail = f"{volume.path} was not created by girginosvm (it lacks the tag {TAG}), and is left alone"
+        raise HostError("volume-failed", detail)
+
+
+def time_limit_s(size_bytes: int) -> float:
+    """Return how long it may take to write a volume of this size."""
+    return 600 + size_bytes / _MIN_BYTES_PER_S
+
+
+async def fill_with_zeros(path: str, size_bytes: int) -> None:
+    """Overwrite a whole volume of this size, without a flush."""
+    # In steps, since the kernel does not interrupt one. It ends with this process, so that the next one can delete
+    # the volume.
+    command = ("blkdiscard", "--zeroout", "--step", str(GIB), path)
+    await run_checked(*command, timeout_s=time_limit_s(size_bytes), ends_with_us=True)
+
+
+async def extents_of(path: str) -> list[str]:
+    """Return where a volume lies in its volume group, as ranges like ``/dev/sdb:0-255``."""
+    options = ("--segments", "--noheadings", "--options", "seg_pe_ranges")
+    ranges = (await run_checked("lvs", *options, path, timeout_s=_CHANGE_TIMEOUT_S)).split()
+    if not ranges:
+        raise HostError("program-failed", f"lvs shows no extents of {path}")
+    return ranges
+
+
+async def extend(path: str, size_bytes: int, extents: list[str]) -> None:
+    """Enlarge a volume to at least this size. If ``extents`` are given, it gets no others."""
+    await _change("lvextend", "--size", f"{size_bytes}b", path, *extents)
 
 
 async def mark_complete(path: str) -> None:

@@ -14,17 +14,16 @@ from typing import Final
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.pool_paths import lvm_names
-from girginosvm.core.parsing.units import GIB, MIB, format_size
+from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.system.durable_files import fsync_path
-from girginosvm.hypervisor.process import run, run_checked
+from girginosvm.hypervisor.process import run
 from girginosvm.hypervisor.storage import lvm
+from girginosvm.hypervisor.storage.lvm_growth import SCRATCH_IN_USE
 from girginosvm.hypervisor.storage.qemu_img import qemu_img
 
 _SECTOR_BYTES: Final = 512
 # How lvcreate and qemu-img say that there is no space.
 _FULL_PHRASES: Final = ("insufficient free space", "reached threshold", "No space left")
-# For the time limit of a copy. Slower disks are faulty.
-_MIN_BYTES_PER_S: Final = 10 * MIB
 
 
 class LvmVolumes:
@@ -77,13 +76,13 @@ class LvmVolumes:
         volume = await lvm.find_volume(path)
         if volume is None:
             return
-        _require_ours(volume)
+        lvm.require_ours(volume)
         if volume.has_thick_snapshots:
             detail = f"{path} has snapshots that girginosvm did not create; delete them first (lvs shows them)"
             raise HostError("volume-failed", detail)
         if volume.thin_pool and not volume.is_open:
             with contextlib.suppress(HostError):
-                await run("blkdiscard", path, timeout_s=_time_limit_s(volume.size_bytes))
+                await run("blkdiscard", path, timeout_s=lvm.time_limit_s(volume.size_bytes))
         await lvm.remove(volume)
 
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
@@ -91,7 +90,7 @@ class LvmVolumes:
         group, thin_pool = lvm_names(path)
         removed = []
         for volume in await lvm.list_volumes(group):
-            is_leftover = volume.is_ours and volume.is_incomplete and volume.path not in self._building
+            is_leftover = volume.is_ours and volume.is_incomplete and volume.path not in self._building | SCRATCH_IN_USE
             if is_leftover and volume.thin_pool == thin_pool:
                 await lvm.remove(volume)
                 removed.append(volume.path)
@@ -133,17 +132,13 @@ async def _fill_or_remove(spec: VolumeSpec, *, is_zero: bool) -> None:
 async def _fill(spec: VolumeSpec, *, is_zero: bool) -> None:
     """Fill a new volume with zeros, unless it ``is_zero``, then copy the image onto it. Its blocks can have data of
     volumes that were deleted."""
-    time_limit_s = _time_limit_s(spec.size_bytes)
     if not is_zero:
-        # In steps, since the kernel does not interrupt one. It ends with this process, so that the next one can delete
-        # the volume.
-        command = ("blkdiscard", "--zeroout", "--step", str(GIB), spec.path)
-        await run_checked(*command, timeout_s=time_limit_s, ends_with_us=True)
+        await lvm.fill_with_zeros(spec.path, spec.size_bytes)
     if spec.base:
         await qemu_img(
             *("convert", "-q", "-n", "--target-is-zero", "-f", spec.base_format, "-O", "raw", spec.base, spec.path),
             writes_bytes=spec.size_bytes + GIB,
-            timeout_s=time_limit_s,
+            timeout_s=lvm.time_limit_s(spec.size_bytes),
         )
     try:
         await asyncio.to_thread(fsync_path, Path(spec.path))
@@ -151,22 +146,12 @@ async def _fill(spec: VolumeSpec, *, is_zero: bool) -> None:
         raise disk_error("volume-failed", spec.path, error) from error
 
 
-def _time_limit_s(size_bytes: int) -> float:
-    return 600 + size_bytes / _MIN_BYTES_PER_S
-
-
 def _check_existing(volume: lvm.LogicalVolume, spec: VolumeSpec) -> None:
     """An existing volume is kept, since it may hold data."""
-    _require_ours(volume)
+    lvm.require_ours(volume)
     if volume.size_bytes < spec.size_bytes:
         raise HostError(
             "volume-smaller",
             f"the existing disk {volume.path} has {format_size(volume.size_bytes)}, but "
             f"{format_size(spec.size_bytes)} are needed",
         )
-
-
-def _require_ours(volume: lvm.LogicalVolume) -> None:
-    if not volume.is_ours:
-        detail = f"{volume.path} was not created by girginosvm (it lacks the tag {lvm.TAG}), and is left alone"
-        raise HostError("volume-failed", detail)

@@ -19,6 +19,16 @@ _CHANGES = {
 _COPIES = ("CreateSnapshot", "CloneVm")
 
 
+def disks_without_snapshot(cluster, vm, name):
+    """The numbers of the disks whose volumes lack a snapshot, according to their host."""
+    ids = [each.id for each in cluster.list("ListSnapshots", vm=vm.id) if each.name == name] if name else []
+    if not ids:
+        return set()
+    host = cluster.node(vm.node).host
+    paths = host.state.section("snapshots").get(ids[0], {})
+    return {disk.number for disk in vm.disks if host.path(disk.path) not in paths}
+
+
 class Markers:
     """The state of a VM is the set of possible markers for each disk number. A set has several only where the user
     cannot know the order either: for a snapshot that a schedule or a repair has made, and for a revert that
@@ -89,7 +99,8 @@ class Markers:
     def _copy(self, command, fields, vm, clone):
         state = self._snapshot(vm, fields["snapshot"]) if fields.get("snapshot") else self._states[vm.id]
         if command == "CloneVm":
-            self._set(clone, {new: state.get(disk.number, _BLANK) for new, disk in enumerate(vm.disks)})
+            numbers = [disk.number for disk in vm.disks if disk.number not in fields["later"]]
+            self._set(clone, {new: state.get(number, _BLANK) for new, number in enumerate(numbers)})
         else:
             self._snapshots[vm.id, fields["name"]] = state
 
@@ -97,7 +108,9 @@ class Markers:
         """Returns the disks that the VM no longer has."""
         state = self._states[vm.id]
         if command == "RevertSnapshot":
-            self._set(vm.id, self._snapshot(vm, fields["snapshot"]))
+            kept = {number: state.get(number, _BLANK) for number in fields["later"]}
+            saved = self._snapshot(vm, fields["snapshot"])
+            self._set(vm.id, {disk.number: saved.get(disk.number, _BLANK) for disk in vm.disks} | kept)
             return []
         if command == "RestoreBackup":
             saved = fields["disks"].items()

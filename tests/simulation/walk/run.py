@@ -13,7 +13,7 @@ from tests.simulation.walk import backups, incidents, invariants, join
 from tests.simulation.walk.audit import Audit
 from tests.simulation.walk.cluster import Cluster
 from tests.simulation.walk.guest_states import GuestStates
-from tests.simulation.walk.markers import Markers
+from tests.simulation.walk.markers import Markers, disks_without_snapshot
 
 SETTLE_S = 400  # several times the longest pause between two attempts of a reconciler
 
@@ -117,7 +117,8 @@ class Run:
             parts = self.cluster.list("ListBatchResults", operation=result["operation"])
             name, vms = command.single.action.name, {part.vm: vms[part.vm] for part in parts if not part.refusal}
         for vm in vms.values():
-            self.markers.note(name, fields, vm, request, clone=result.get("vm"))
+            later = disks_without_snapshot(self.cluster, vm, fields.get("snapshot"))
+            self.markers.note(name, fields | {"later": later}, vm, request, clone=result.get("vm"))
             self.guest_states.note(name, fields, vm, clone=result.get("vm"))
         if name == "RestoreBackup":
             saved, vm = self.world.archive.saved(fields["backup"])[-1], self.find_vm(result["vm"])

@@ -6,16 +6,15 @@ import { changeButton, described, vmDialog } from "./vm_dialog.js";
 /** A button is an empty text if the user lacks its permission. The tab says why one is disabled. */
 const disabledIf = (isDisabled, button) => button && Object.assign(button, { disabled: Boolean(isDisabled) });
 
-/** Whether a disk is a logical volume, or is replicated onto such volumes. It cannot be enlarged. */
-export const isOnLvm = (disk) =>
-  disk.path.startsWith("/dev/drbd")
-    ? [...rowsOf("pools").values()].some((pool) => pool.name === disk.pool && pool.kind !== "directory")
-    : disk.path.startsWith("/dev/");
+/** Whether a disk is replicated onto logical volumes. It cannot be enlarged. */
+export const isReplicatedOnLvm = (disk) =>
+  disk.path.startsWith("/dev/drbd") &&
+  [...rowsOf("pools").values()].some((pool) => pool.name === disk.pool && pool.kind !== "directory");
 
 export function addDiskButton(vm) {
   const formOptions = { overrides: { pool: { "x-form": { empty: "disk-add.same-pool" } } } };
   const add = () => vmDialog(vm, "AddDisk", "disk-add", { formOptions });
-  return disabledIf(vm.snapshots, changeButton(t("disk-add"), "vm.change", add));
+  return changeButton(t("disk-add"), "vm.change", add);
 }
 
 /** The first disk cannot be removed. */
@@ -28,8 +27,8 @@ export function diskButtons(vm, disk) {
   const enlarge = () => vmDialog(vm, "GrowDisk", "disk-grow", { ...options, formOptions, isReady });
   const remove = () => vmDialog(vm, "DetachDisk", "disk-detach", { ...options, danger: true, name: vm.name });
   return [
-    disabledIf(vm.snapshots || isOnLvm(disk), changeButton(t("disk-grow"), "vm.change", enlarge, label)),
-    disk.number > 0 && disabledIf(vm.snapshots, changeButton(t("device.remove"), "vm.change", remove, label)),
+    disabledIf(isReplicatedOnLvm(disk), changeButton(t("disk-grow"), "vm.change", enlarge, label)),
+    disk.number > 0 && changeButton(t("device.remove"), "vm.change", remove, label),
   ];
 }
 

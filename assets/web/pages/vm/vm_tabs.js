@@ -26,7 +26,7 @@ import {
   addDiskButton,
   addInterfaceButton,
   diskButtons,
-  isOnLvm,
+  isReplicatedOnLvm,
   removeInterfaceButton,
   resetNetworkButton,
 } from "./vm_devices.js";
@@ -235,7 +235,7 @@ export function disksTab(vm, details) {
         fact(t("col.image"), disk.image, t(disk.full_copy ? "disk.whole" : "disk.overlay")),
       ),
       !vm.adopted && deviceActions(diskButtons(vm, disk)),
-      !vm.adopted && isOnLvm(disk) && h("p", { class: "muted small pad" }, t("blocked.lvm")),
+      !vm.adopted && isReplicatedOnLvm(disk) && h("p", { class: "muted small pad" }, t("blocked.lvm")),
     ),
   );
   if (vm.adopted) return [...disks, adoptedNote()];
@@ -245,7 +245,7 @@ export function disksTab(vm, details) {
   return [vm.snapshots > 0 && add && snapshotsNote(vm), ...disks, add && h("div", {}, add), copies];
 }
 
-/** Why the buttons of the disks are disabled. */
+/** What the snapshots of a VM mean for changes of its disks. */
 function snapshotsNote(vm) {
   const link = h("a", { class: "link", href: to("machines", vm.id, "snapshots") }, t("blocked.snapshots.show"));
   return h("p", { class: "secondary" }, t("blocked.snapshots"), " ", link);

@@ -3,6 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import Problem, ResourceExhausted
+from girginosvm.core.parsing.units import GIB
 from girginosvm.features.hardware.disks import AddDisk
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.evacuation_status import ShowEvacuation
@@ -114,3 +115,16 @@ async def test_snapshot_schedule_is_accepted_only_if_a_snapshot_is(harness, vm):
         return True
 
     assert is_accepted(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *")) == is_accepted(CreateSnapshot(vm=vm))
+
+
+@pytest.mark.parametrize("has_space", [True, False])
+async def test_snapshot_needs_space_in_the_pool_of_each_disk(harness, vm, has_space):
+    second = harness.engine.rows("SELECT path, pool, size_bytes FROM vm_disk WHERE n = 1")[0]
+    with harness.host.state.edit("allocated") as allocated:
+        allocated[harness.context.host_path(second["path"])] = GIB
+    if not has_space:
+        name = harness.engine.rows("SELECT name FROM pool WHERE id = ?", second["pool"])[0]["name"]
+        add_pool(harness.engine, "n1", pool=name, free_gb=second["size_bytes"] // GIB)
+    assert await do(harness, CreateSnapshot(vm=vm)) == ("done" if has_space else "failed")
+    parts = harness.engine.rows("SELECT pool, booked_bytes FROM snapshot_part")
+    assert parts == [{"pool": second["pool"], "booked_bytes": GIB}] * has_space

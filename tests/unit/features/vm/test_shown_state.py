@@ -3,8 +3,8 @@
 import pytest
 
 from girginosvm.core.errors import Conflict
+from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.hardware.disks import GrowDisk
 from girginosvm.features.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.power import RebootVm
 from girginosvm.features.vm.queries import ListVms
@@ -39,8 +39,8 @@ async def test_snapshots_are_counted_and_refusal_names_the_change(harness):
     vm = await running(harness, "web")
     assert await do(harness, CreateSnapshot(vm=vm)) == "done"
     assert show(harness, vm).snapshots == 1
-    with pytest.raises(Conflict, match="cannot have a disk enlarged while it has snapshots"):
-        harness.run(GrowDisk(vm=vm, number=0, size_gb=50))
+    with pytest.raises(Conflict, match="cannot be rebuilt while it has snapshots"):
+        harness.run(RebuildVm(vm=vm, confirm=True))
 
 
 @pytest.mark.parametrize(

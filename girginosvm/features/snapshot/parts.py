@@ -1,0 +1,59 @@
+"""Divides the space of a snapshot between the disks of its VM, which may be in different pools.
+
+The row of a snapshot has the total. Each part takes its share out of the first disk's pool and books it in its own.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+import msgspec
+
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+class SnapshotPart(Record, frozen=True, kw_only=True):
+    """The space that a snapshot reserves for disk ``n``, which is not the first one."""
+
+    vm: str
+    snapshot: str
+    n: int
+    pool: str
+    booked_bytes: int
+
+
+def result_key(number: int) -> str:
+    """Return the key under which a node reports how much data a disk had at a snapshot."""
+    return f"disk{number}_bytes"
+
+
+def parts_of(db: Reader | Tx, vm: str) -> list[SnapshotPart]:
+    """Return the parts of all snapshots of a VM."""
+    return db.load(SnapshotPart, "SELECT * FROM snapshot_part WHERE vm = ? ORDER BY snapshot, n", (vm,))
+
+
+def bytes_by_disk(db: Reader | Tx, vm: str) -> Counter[int]:
+    """Return what all snapshots of a VM reserve for each disk after the first, by its number."""
+    return Counter(
+        db.mapping("SELECT n, sum(booked_bytes) FROM snapshot_part WHERE vm = ? GROUP BY n ORDER BY n", (vm,))
+    )
+
+
+@since(level=3)
+def insert_parts(tx: Tx, parts: Iterable[SnapshotPart]) -> None:
+    """Book each part in its pool. The row of its snapshot must exist."""
+    for part in parts:
+        tx.insert("snapshot_part", **msgspec.structs.asdict(part))
+
+
+def release_parts(tx: Tx, vm: str, number: int) -> None:
+    """Release what the snapshots of a VM reserve for a disk that it no longer has."""
+    for part in parts_of(tx, vm):
+        if part.n == number:
+            sql = "UPDATE snapshot SET booked_bytes = booked_bytes - ? WHERE id = ?"
+            tx.execute(sql, (part.booked_bytes, part.snapshot))
+    tx.execute("DELETE FROM snapshot_part WHERE vm = ? AND n = ?", (vm, number))

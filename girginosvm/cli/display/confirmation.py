@@ -104,6 +104,8 @@ def _ask(invocations: Sequence[Invocation], client: Client, console: Console) ->
     for invocation in invocations:
         try:
             preview = _fetch_preview(invocation, client)
+            if len(invocations) == 1 and _deletes_running_vm(invocation, preview):
+                invocation.values["force"] = True  # the question says that it is powered off
             _check_refusal(str(invocation.command["name"]), preview, invocation.values)
         except CliError as error:
             if len(invocations) == 1:
@@ -128,6 +130,16 @@ def _ask(invocations: Sequence[Invocation], client: Client, console: Console) ->
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise CliError("Conflict", "not-confirmed", "not confirmed; nothing was changed", hint="answer y, or use --yes")
     return refused
+
+
+def _is_on(vm: dict[str, Any]) -> bool:
+    return vm.get("desired") == "on" or vm.get("state") == "running"
+
+
+def _deletes_running_vm(invocation: Invocation, preview: Any) -> bool:
+    """Whether the command deletes a VM that is on, and whose node is reachable."""
+    is_deletion = invocation.command["name"] == "vm delete" and isinstance(preview, dict)
+    return is_deletion and _is_on(preview) and preview.get("heard") is not False
 
 
 def _select_object(invocation: Invocation, preview: Any) -> Any:
@@ -203,8 +215,7 @@ def _check_refusal(command: str, preview: Any, values: dict[str, Any]) -> None:
         detail = f"cannot delete VM {preview['name']}: it is protected against deletion"
         hint = f"end that first: girginosvm vm set {preview['name']} --no-delete-protection"
         raise CliError("Conflict", "vm-delete-protected", detail, hint=hint)
-    is_on = preview.get("desired") == "on" or preview.get("state") == "running"
-    if command == "vm delete" and is_on and not values.get("force"):
+    if command == "vm delete" and _is_on(preview) and not values.get("force"):
         name = preview.get("name") or values.get("vm")
         if preview.get("heard") is False:
             node, state = preview.get("node"), preview.get("state")
@@ -244,7 +255,8 @@ def _effect(command: str, previews: Sequence[dict[str, Any]], invocation: Invoca
             disks = sum(len(preview.get("disks") or [None]) for preview in previews)
             owner = "Its" if len(previews) == 1 else "Their"
             verb = "deleted, too" if invocation.values.get("purge") else "kept"
-            return f" {owner} {'disk is' if disks == 1 else 'disks are'} {verb}."
+            power = " It is powered off." if len(previews) == 1 and _is_on(previews[0]) else ""
+            return f"{power} {owner} {'disk is' if disks == 1 else 'disks are'} {verb}."
         case "storage disk delete":
             return " Their data is lost." if len(previews) > 1 else " Its data is lost."
         case "storage disk forget":

@@ -49,9 +49,8 @@ def test_confirmation_shows_preview_before_question(
 @pytest.mark.parametrize(
     ("words", "path", "preview", "code"),
     [
-        ("vm destroy web01", "/v1/vms/web01", VM, "vm-running"),
         ("vm destroy web01 --force", "/v1/vms/web01", {**VM, "delete_protection": True}, "vm-delete-protected"),
-        ("vm destroy web01", "/v1/vms/web01", {**VM, "state": "stopped", "desired": "on"}, "vm-running"),
+        ("vm destroy web01", "/v1/vms/web01", {**VM, "heard": False}, "vm-running"),
         (
             "membership remove n1",
             "/v1/membership/members/n1/parting",
@@ -76,6 +75,19 @@ def test_expected_refusal_is_reported_without_question(
     assert [request.method for request in agent.requests] == ["GET"]
 
 
+@pytest.mark.parametrize(
+    ("options", "answer", "terminal", "forced"),
+    [("", "y", True, [True]), ("", "n", True, []), ("--yes", "", True, [False]), ("", "y", False, [False])],
+)
+def test_running_vm_is_deleted_by_force_only_after_the_question(
+    agent, run_cli, monkeypatch, options, answer, terminal, forced
+):
+    agent.on("GET", "/v1/vms/web01", (200, VM))
+    monkeypatch.setattr(sys, "stdin", Terminal(f"{answer}\n"))
+    run_cli(f"vm destroy web01 --purge {options}", terminal=terminal)
+    assert ["force" in f"{each.path}{each.body}" for each in agent.requests if each.method == "DELETE"] == forced
+
+
 def test_refusal_names_unreachable_node(
     agent: Any, run_cli: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -93,7 +105,7 @@ def test_vm_destroy_asks_one_line_question(
     agent.on("GET", "/v1/vms/web01", (200, VM))
     monkeypatch.setattr(sys, "stdin", Terminal("n\n"))
     question = run_cli("vm destroy web01 --force", terminal=True).stderr.partition("[y/N]")[0]
-    assert question == "Delete VM web01 (running on n1)? Its disk is kept. "
+    assert question == "Delete VM web01 (running on n1)? It is powered off. Its disk is kept. "
     assert "Its disk is deleted, too." in run_cli("vm destroy web01 --force --purge", terminal=True).stderr
 
 

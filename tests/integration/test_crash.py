@@ -30,7 +30,7 @@ from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
 from tests.integration.test_live_restores import LIVE_RESTORE_FAILPOINTS
 from tests.integration.test_lost_database import DATABASE_LOSS_FAILPOINTS
-from tests.integration.test_migration import MIGRATION_FAILPOINTS
+from tests.integration.test_migration import MIGRATION_FAILPOINTS, STOPPED_FAILPOINTS
 from tests.integration.test_networks import NETWORK_FAILPOINTS
 from tests.integration.test_portal_process import PORTAL_FAILPOINTS
 from tests.integration.test_recover import RECOVERY_FAILPOINTS
@@ -108,6 +108,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,
         *MIGRATION_FAILPOINTS,
+        *STOPPED_FAILPOINTS,
         *CENTER_BACKUP_FAILPOINTS,
         *RESTORE_FAILPOINTS,
         *RECOVERY_FAILPOINTS,

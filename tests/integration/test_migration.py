@@ -35,6 +35,9 @@ SNAPSHOT_FAILPOINTS = tuple(
 MIGRATION_FAILPOINTS = SNAPSHOT_FAILPOINTS + tuple(
     f"agent/migrations.{method}:{side}" for method in SOURCE_METHODS + TARGET_METHODS for side in ("before", "after")
 )
+STOPPED_FAILPOINTS = tuple(
+    f"agent/migrations.{verb}_stopped:{side}" for verb in ("send", "receive") for side in ("before", "after")
+)
 
 
 @pytest.fixture(scope="module")
@@ -213,6 +216,22 @@ def test_killed_process_leaves_vm_on_one_node(pair: Pair, vm: str, point: str) -
     assert here == ("n2" if operation["state"] == "done" else "n1")
     assert power_of(pair[here], vm) == "running"
     wait_until_empty(pair["n1" if here == "n2" else "n2"], vm)
+
+
+@pytest.mark.parametrize("point", kill_points(STOPPED_FAILPOINTS))
+def test_killed_process_leaves_stopped_vm_with_its_data_on_one_node(pair: Pair, vm: str, point: str) -> None:
+    first, victim = pair["n1"], pair["n2" if "receive" in point else "n1"]
+    wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/stop", {"force": True}))
+    (path,) = disks_of(first, vm)
+    with host_of(first).edit("contents") as contents:
+        contents[path] = "marker"
+    (victim.root / "fuse").write_text(point)
+    operation = wait_for_end(first, migrate(first, vm))
+    victim.wait_until(lambda: not (victim.root / "fuse").exists(), "the kill")
+    here, other = (pair["n2"], first) if operation["state"] == "done" else (first, pair["n2"])
+    wait_until_empty(other, vm)
+    (path,) = disks_of(here, vm)
+    assert (power_of(here, vm), here.host_state()["contents"][path]) == ("stopped", "marker")
 
 
 def test_migration_of_a_hung_vm_is_cancelled_so_that_it_can_be_powered_off(pair: Pair, vm: str) -> None:

@@ -255,7 +255,7 @@ def _effect(command: str, previews: Sequence[dict[str, Any]], invocation: Invoca
             disks = sum(len(preview.get("disks") or [None]) for preview in previews)
             owner = "Its" if len(previews) == 1 else "Their"
             verb = "deleted, too" if invocation.values.get("purge") else "kept"
-            power = " It is powered off." if len(previews) == 1 and _is_on(previews[0]) else ""
+            power = " It will be powered off." if len(previews) == 1 and _is_on(previews[0]) else ""
             return f"{power} {owner} {'disk is' if disks == 1 else 'disks are'} {verb}."
         case "storage disk delete":
             return " Their data is lost." if len(previews) > 1 else " Its data is lost."

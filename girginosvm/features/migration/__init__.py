@@ -1,4 +1,4 @@
-"""Live migration: moves running VMs with their disks to another node."""
+"""Moves VMs, running or off, with their disks to another node."""
 
 from typing import Any, Final
 

@@ -105,7 +105,7 @@ def test_vm_destroy_asks_one_line_question(
     agent.on("GET", "/v1/vms/web01", (200, VM))
     monkeypatch.setattr(sys, "stdin", Terminal("n\n"))
     question = run_cli("vm destroy web01 --force", terminal=True).stderr.partition("[y/N]")[0]
-    assert question == "Delete VM web01 (running on n1)? It is powered off. Its disk is kept. "
+    assert question == "Delete VM web01 (running on n1)? It will be powered off. Its disk is kept. "
     assert "Its disk is deleted, too." in run_cli("vm destroy web01 --force --purge", terminal=True).stderr
 
 

@@ -83,6 +83,7 @@ class ListTokens(ListQuery, frozen=True, kw_only=True):
 class ShowUser(Query, frozen=True, kw_only=True):
     """Shows the role, the number of sessions, and how the user signs in."""
 
+    etag_rows = (("user", "id"),)
     user: UserRef
 
     def fetch(self, reader: Reader) -> responses.User:

@@ -208,6 +208,9 @@ class VolumeSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     ``pool`` is the path of its pool (``core/pool_paths``). Only files do without: theirs is their directory. A logical
     volume is raw, has all of the image, and can be larger than ``size_bytes``, which is rounded up.
+
+    With ``origin`` it is an instant copy of that raw volume of the same pool, and has its size: a thin snapshot, or a
+    reflink. Where the pool can make neither, that raises HostError ``snapshot-unsupported``.
     """
 
     path: str
@@ -217,6 +220,7 @@ class VolumeSpec(msgspec.Struct, frozen=True, kw_only=True):
     base: str = ""
     base_format: str = ""
     full_copy: bool = False
+    origin: str = ""
 
 
 class ObservedVolume(msgspec.Struct, frozen=True):

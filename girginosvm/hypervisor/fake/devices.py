@@ -14,7 +14,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
 from girginosvm.core.host.networks import bridge_conflict
-from girginosvm.core.host.pool_paths import lvm_names
+from girginosvm.core.host.pool_paths import lvm_names, pool_kind
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
@@ -94,6 +94,8 @@ class FakeVolumes:
                 raise HostError("volume-failed", f"{spec.path} cannot be a {spec.format} disk in {spec.pool!r}")
             self._places.require_lvm_pool(spec.pool)
             size_bytes = -(-size_bytes // _EXTENT) * _EXTENT
+        if spec.origin and spec.path not in self._state.section("volumes"):
+            size_bytes = self._copy_origin(spec)
         if thin_pool:
             with self._state.edit("thin_volumes") as thin_volumes:
                 thin_volumes.setdefault(spec.path, spec.pool)
@@ -107,6 +109,17 @@ class FakeVolumes:
                 bases[spec.path] = spec.base
         with self._state.edit("volumes") as volumes:
             volumes.setdefault(spec.path, size_bytes)
+
+    def _copy_origin(self, spec: VolumeSpec) -> int:
+        """Returns the size of the origin. Tests can name directories in the section ``without_reflinks``."""
+        if pool_kind(spec.pool) == "lvm" or spec.pool in self._state.section("without_reflinks"):
+            raise HostError("snapshot-unsupported", f"{spec.origin} cannot have snapshots in {spec.pool}")
+        size_bytes: int | None = self._state.section("volumes").get(spec.origin)
+        if size_bytes is None:
+            raise HostError("volume-failed", f"{spec.origin}: No such file or directory")
+        with self._state.edit("contents") as contents:
+            contents[spec.path] = contents.get(spec.origin, "")
+        return size_bytes
 
     @contextlib.asynccontextmanager
     async def fill(self, disk: DiskSpec) -> AsyncIterator[DiskSpec]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
+import fcntl
 import os
 import struct
 from pathlib import Path
@@ -20,6 +22,7 @@ from girginosvm.hypervisor.storage import pool_directory
 from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S, qemu_img
 
 _PARTIAL_SUFFIX: Final = ".part"
+_FICLONE: Final = 0x40049409  # ioctl_ficlone(2)
 
 
 class DirectoryVolumes:
@@ -138,9 +141,27 @@ def _remove(path: Path) -> None:
         fsync_path(path.parent)
 
 
+def _reflink(origin: str, target: Path) -> None:
+    """Create a file that shares all blocks with another one. Writes to that one wait meanwhile."""
+    target.touch(mode=0o600)
+    with open(origin, "rb") as source, open(target, "r+b") as copy:
+        try:
+            fcntl.ioctl(copy, _FICLONE, source.fileno())
+        except OSError as error:
+            if error.errno not in (errno.EOPNOTSUPP, errno.ENOTTY):
+                raise
+            detail = (
+                f"the file system of {target.parent} has no reflinks, which snapshots of replicated disks need; "
+                "use a pool on XFS, or a thin pool"
+            )
+            raise HostError("snapshot-unsupported", detail) from error
+
+
 async def _build(partial: Path, spec: VolumeSpec) -> None:
     maximum = spec.size_bytes + spec.size_bytes // 100 + 64 * MIB  # the disk's size, and qcow2's tables
-    if spec.base and spec.full_copy:
+    if spec.origin:
+        await asyncio.to_thread(_reflink, spec.origin, partial)
+    elif spec.base and spec.full_copy:
         await qemu_img(
             "convert",
             "-q",

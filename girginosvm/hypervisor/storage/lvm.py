@@ -210,6 +210,12 @@ async def create(path: str, thin_pool: str, size_bytes: int) -> None:
     await _change("lvcreate", "--yes", "--addtag", TAG, "--addtag", INCOMPLETE_TAG, "--name", name, *kind, group)
 
 
+async def create_snapshot(path: str, origin: str) -> None:
+    """Create a thin snapshot, which is complete at once. It is active, also after a boot."""
+    options = ("--snapshot", "--setactivationskip", "n", "--addtag", TAG)
+    await _change("lvcreate", *options, "--name", lvm_names(path)[1], origin)
+
+
 def require_ours(volume: LogicalVolume) -> None:
     """Raise HostError unless girginosvm has created the volume."""
     if not volume.is_ours:

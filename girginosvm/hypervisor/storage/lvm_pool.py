@@ -61,7 +61,9 @@ class LvmVolumes:
             raise HostError("volume-failed", f"{spec.path} cannot be a {spec.format} disk in the pool {spec.pool!r}")
         self._building.add(spec.path)
         try:
-            if await _create(spec, thin_pool):
+            if spec.origin:
+                await _create_snapshot(spec, thin_pool)
+            elif await _create(spec, thin_pool):
                 await _fill_or_remove(spec, is_zero=bool(thin_pool))
         except HostError as error:
             if any(phrase in error.detail for phrase in _FULL_PHRASES):
@@ -112,6 +114,18 @@ async def _create(spec: VolumeSpec, thin_pool: str) -> bool:
         await lvm.remove(existing)
         await lvm.create(spec.path, thin_pool, size_bytes)
     return True
+
+
+async def _create_snapshot(spec: VolumeSpec, thin_pool: str) -> None:
+    if not thin_pool:
+        raise HostError("snapshot-unsupported", f"{spec.origin} cannot have snapshots: it is in no thin pool")
+    try:
+        await lvm.create_snapshot(spec.path, spec.origin)
+    except HostError:
+        existing = await lvm.find_volume(spec.path)
+        if existing is None:
+            raise
+        _check_existing(existing, spec)
 
 
 async def _fill_or_remove(spec: VolumeSpec, *, is_zero: bool) -> None:

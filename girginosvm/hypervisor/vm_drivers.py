@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from asyncio import StreamReader, StreamWriter
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
 from girginosvm.core.backup.exports import Export, ExportSpec, ObservedExport
 from girginosvm.core.host.consoles import Channel, ConsoleKind
-from girginosvm.core.host.host_types import DiskSpec, DomainSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
 from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
 from girginosvm.core.host.vm_types import Consistency, Counters, Definition, SnapshotFiles, SnapshotSpec
 
@@ -48,8 +48,10 @@ class Devices(Protocol):
 class Snapshots(Protocol):
     """States of a VM to which it can return."""
 
-    async def create(self, spec: SnapshotSpec) -> Consistency:
-        """Capture all disks at one moment. Replaces what an interrupted call has left."""
+    async def create(self, spec: SnapshotSpec, capture: Callable[[], Awaitable[None]] | None = None) -> Consistency:
+        """Capture all disks at one moment. Replaces what an interrupted call has left.
+
+        ``capture`` copies further disks. It runs at that moment, for which the guest is paused."""
         ...
 
     async def resume_guest(self, vm: str) -> None:
@@ -64,8 +66,10 @@ class Snapshots(Protocol):
         """Free its space, if it exists, also while the VM runs."""
         ...
 
-    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
-        """Copy a disk over an existing one: as it is in a snapshot, or without one that of a stopped VM."""
+    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec, volume: VolumeSpec | None = None) -> None:
+        """Copy a disk over an existing one: as it is in a snapshot, or without one that of a stopped VM.
+
+        ``volume`` is read in place of the disk, as in ``SnapshotSpec.volumes``."""
         ...
 
     async def send(

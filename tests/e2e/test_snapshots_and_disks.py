@@ -85,3 +85,27 @@ def test_guest_continues_from_memory_with_a_disk_that_was_enlarged_since(hosts):
     assert guest.run("echo $(head -c 6 /dev/vdc) $(cat /in-memory)") == "before kept"
     hosts.do(f"{path}/stop", force=True)
     assert read_markers(hosts, vm)[1] == (2, ord("b"), 0)
+
+
+@pytest.mark.parametrize("change", ["rebuild", "pool"])
+def test_snapshot_in_a_former_disk_is_reverted_and_cloned(hosts, change):
+    vm = hosts.create("web", disk_gb=1, start=False)
+    path = f"/v1/vms/{vm}"
+    write_marker(hosts, vm, 1)
+    hosts.do(f"{path}/snapshots", name="old")
+    hosts.do(f"{path}/disks/resize", size_gb=2)
+    write_marker(hosts, vm, 2)
+    if change == "rebuild":
+        hosts.do(f"{path}/rebuild", confirm=True, purge=True)
+    else:
+        hosts.add_pool("other")
+        hosts.do(f"{path}/migrate", pool="other")
+    clone = hosts.do(f"{path}/clone", name="copy", snapshot="old", start=False)["vm"]
+    assert read_markers(hosts, clone) == [(2, 1, 0)]
+    hosts.do(f"{path}/disks/resize", size_gb=3)
+    write_marker(hosts, vm, 3)
+    hosts.do(f"{path}/snapshots", name="new")
+    hosts.do(f"{path}/snapshots/old/revert")
+    assert read_markers(hosts, vm) == [(3, 1, 0)]
+    hosts.do(f"{path}/snapshots/new/revert")
+    assert read_markers(hosts, vm) == [(3, 3, 3)]

@@ -26,7 +26,9 @@ class Definition(msgspec.Struct, frozen=True, kw_only=True):
 class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A snapshot inside the qcow2 files ``disks``. ``memory_path``: the file for the guest's memory, or empty.
     ``domain``: the VM as it is on this host now, since the memory may have been saved on another one.
-    ``sizes``: the bytes that each disk must have after a revert, by path, since it may have been enlarged."""
+    ``sizes``: the bytes that each disk must have after a revert, by path, since it may have been enlarged.
+    ``volumes``: where the snapshot has a disk if not inside it, by the path of the disk, which may then be raw. A qcow2
+    volume has it as a snapshot; a raw one is a copy, of which ``size_bytes`` count."""
 
     vm: str
     id: str
@@ -34,6 +36,7 @@ class SnapshotSpec(msgspec.Struct, frozen=True, kw_only=True):
     memory_path: str = ""
     domain: DomainSpec | None = None
     sizes: dict[str, int] = msgspec.field(default_factory=dict)
+    volumes: dict[str, VolumeSpec] = msgspec.field(default_factory=dict)
 
 
 class SnapshotFiles(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,6 +12,7 @@ from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.disk_change import service
 from girginosvm.features.replica import disks as replica_disks
+from girginosvm.features.snapshot import changed_disks
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.records import Vm
 from girginosvm.state.records import Database
@@ -50,6 +51,7 @@ class AddReplicatedDisk(TwoNodeTask, frozen=True, kw_only=True):
 
     def commit(self, tx: Tx, vm: Vm, change: int, *, is_current: bool) -> None:
         service.give_to_vm(tx, service.take_prepared(tx, vm.id, change), self.number)
+        changed_disks.record_added_disk(tx, vm.id, self.number)
         size = format_size(replica_disks.get_disk(tx, vm.id, self.number).size_bytes)
         tx.event("vm.disk-added", "vm", vm.id, event_text("vm.disk-added", name=vm.name, number=self.number, size=size))
 
@@ -90,6 +92,7 @@ class RemoveReplicatedDisk(TwoNodeTask, frozen=True, kw_only=True):
 
     def commit(self, tx: Tx, vm: Vm, change: int, *, is_current: bool) -> None:
         service.take_from_vm(tx, vm, self.number, purge=self.purge, is_current=is_current)
+        changed_disks.record_removed_disk(tx, vm.id, self.number)
         tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
 
     def is_committed(self, db: Database, vm: str) -> bool:

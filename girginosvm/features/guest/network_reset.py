@@ -34,6 +34,10 @@ class ResetNetworkTask(tasks.Task, frozen=True, kw_only=True):
         if self.snapshot is not None:
             self.snapshot.list_leftovers(tx, vm)
 
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        if self.snapshot is not None:
+            self.snapshot.cancel(tx, vm)
+
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         if self.snapshot is not None:
             self.snapshot.complete(tx, vm, result)

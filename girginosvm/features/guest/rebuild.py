@@ -21,7 +21,9 @@ from girginosvm.features.image import service as images
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.disks import has_backing
+from girginosvm.features.snapshot.former_disks import has_snapshots_inside, leave_in_former_disk
 from girginosvm.features.snapshot.service import leave_in_disks
+from girginosvm.features.snapshot.systems import remember_system
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_capacity, require_space
@@ -32,12 +34,12 @@ from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
-from girginosvm.state.versions import since
 
 
-@since(level=3)
-def _drop_snapshots(tx: Tx, vm: Vm) -> None:
-    leave_in_disks(tx, vm)
+def _owned_since(tx: Tx, vm: str) -> int:
+    """Return the log index since which a VM belongs to the tenant who acts, or 0 for anybody else."""
+    is_tenant = tx.actor.kind == TENANT_KIND
+    return int(is_tenant and (tx.value("SELECT since_index FROM vm_owner WHERE vm = ?", (vm,)) or 0))
 
 
 class RebuildTask(tasks.Task, frozen=True, kw_only=True):
@@ -54,6 +56,8 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
     firmware: str
     purge: bool
     ssh_keys: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # not stored unless the VM gets other keys
+    # For a tenant: the snapshots before this log entry are deleted. They are of an earlier owner, and hidden from it.
+    owned_since: int | msgspec.UnsetType = msgspec.UNSET
 
     def _new_disk(self, old: Disk) -> Disk:
         new = {"path": self.path, "size_bytes": self.size_bytes, "image": self.image, "image_format": self.image_format}
@@ -64,14 +68,24 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         old = disks_of(tx, vm.id)[0]
-        _drop_snapshots(tx, vm)
-        rows.release_disk(tx, vm, old, purge=self.purge)
+        self._drop_hidden_snapshots(tx, vm)
+        if has_snapshots_inside(tx, old):
+            rows.retain_disk(tx, vm, old)  # it counts for the project, as any old disk does
+            leave_in_former_disk(tx, vm, old, keeps=not self.purge)
+            rows.delete_disk(tx, vm.id, old.n)
+        else:
+            rows.release_disk(tx, vm, old, purge=self.purge)
         rows.insert_disk(tx, self._new_disk(old))
         self._install(tx, vm)
         return True
 
+    def _drop_hidden_snapshots(self, tx: Tx, vm: Vm) -> None:
+        if self.owned_since is not msgspec.UNSET:
+            leave_in_disks(tx, vm, purge=True, before_index=self.owned_since)
+
     def _install(self, tx: Tx, vm: Vm) -> None:
         """Record the new system, so that cloud-init runs again."""
+        remember_system(tx, vm)
         draft = find_draft(tx, vm.id)
         user_data = vm.user_data if draft is None else draft
         rows.update_vm(
@@ -97,6 +111,7 @@ class RebuildReplicatedTask(TwoNodeTask, RebuildTask, frozen=True, kw_only=True)
 
     def commit(self, tx: Tx, vm: Vm, change: int, *, is_current: bool) -> None:
         part = changes.take_prepared(tx, vm.id, change)
+        self._drop_hidden_snapshots(tx, vm)
         changes.take_from_vm(tx, vm, 0, purge=self.purge, is_current=is_current)
         changes.give_to_vm(tx, part, 0, image_format=self.image_format)
         self._install(tx, vm)
@@ -119,8 +134,9 @@ class RebuildReplicatedTask(TwoNodeTask, RebuildTask, frozen=True, kw_only=True)
     examples=("girginosvm vm rebuild web01 --confirm",),
 )
 class RebuildVm(Command, frozen=True, kw_only=True):
-    """A running VM is powered off, and boots from the new disk. Its ID, addresses and other disks stay, and cloud-init
-    runs again. The old disk is kept without `--purge`; `storage disk list` shows it."""
+    """A running VM is powered off, and boots from the new disk. Its ID, addresses, other disks and snapshots stay, and
+    cloud-init runs again. The old disk is kept without `--purge`, and as long as snapshots are in it; `storage disk
+    list` shows it."""
 
     vm: VmRef
     image: Annotated[str, field("Image; empty: that of the VM.", resource="image", max_length=63)] = ""
@@ -135,8 +151,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         parse_authorized_keys(self.ssh_keys)
 
     def apply(self, tx: Tx) -> OperationStarted:
-        # A tenant gets here only with snapshots of an earlier owner, which it can neither see nor delete.
-        row = get_changeable_vm(tx, self.vm, phrase("be rebuilt"), drops_snapshots=tx.actor.kind == TENANT_KIND)
+        row = get_changeable_vm(tx, self.vm, phrase("be rebuilt"))
         if not self.confirm:
             raise SafetyCheckFailed(
                 "confirm-missing", phrase("this replaces the system of VM {name}", name=row.name), hint="--confirm"
@@ -157,6 +172,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             firmware=firmware or row.firmware,
             purge=self.purge,
             ssh_keys=self.ssh_keys or msgspec.UNSET,
+            owned_since=_owned_since(tx, self.vm) or msgspec.UNSET,
         )
         if replicas.uses_replicas(tx, self.vm):
             require_firmware_on_standby(tx, row, task.firmware)

@@ -178,7 +178,9 @@ def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> Operatio
     failback.remember_node(tx, row.id)
     vm, old, power = row.id, row.node, _power_after_takeover(tx, row)
     cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
-    row = get_vm(tx, vm)
+    was_on, row = row.power == "on", get_vm(tx, vm)
+    if was_on and row.power == "off":  # its revert was interrupted
+        power = "off"
     # Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to choose.
     is_protected = tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND protected = 1", (vm,)) is not None
     replicas.discard_copy(tx, vm, old if is_protected and not force else "")

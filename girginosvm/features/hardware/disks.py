@@ -19,7 +19,7 @@ from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import disks as replica_disks
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot import changed_disks
-from girginosvm.features.snapshot.service import require_no_snapshots
+from girginosvm.features.snapshot.service import require_keepable_snapshots
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_space
@@ -33,12 +33,11 @@ Size = Annotated[int, field("Size of the disk.", ge=1, le=65536, flag="size", un
 Number = Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=MAX_DISKS)]
 
 
-def get_changeable_vm(tx: Tx, vm: str, what: Message, *, drops_snapshots: bool = False) -> Vm:
+def get_changeable_vm(tx: Tx, vm: str, what: Message) -> Vm:
     """Return a VM whose disks can be changed. Otherwise ``what`` completes "the VM cannot ..." in the error."""
     row = tasks.get_own_vm(tx, vm)
     _require_changeable_copies(tx, row, what)
-    if not drops_snapshots:
-        require_no_snapshots(tx, row, what)
+    require_keepable_snapshots(tx, row, what)
     return row
 
 
@@ -123,8 +122,6 @@ class AddDisk(Command, frozen=True, kw_only=True):
                 phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
             )
         pool = storage.get_pool(tx, self.pool or disks[0].pool)
-        if default_format(pool.path) != "qcow2":
-            require_no_snapshots(tx, row, phrase("have a disk added on LVM"))
         if replicas.uses_replicas(tx, self.vm):
             backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=self.size_gb * GIB)
             return tasks.start_task(tx, row, AddReplicatedDisk(number=number, backing=backing))

@@ -9,6 +9,8 @@ import msgspec
 from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.features.migration.records import Migration
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot.changed_disks import disks_inside
+from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.records import disks_of
@@ -71,11 +73,27 @@ def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[N
     return tuple(disks)
 
 
+def takes_snapshots_along(db: Reader | Tx, migration: Migration) -> bool:
+    """Return whether the snapshots inside the disks of a VM get into its new ones.
+
+    They do if whole files go to another node. Otherwise QEMU copies only the present data, and they stay behind.
+    """
+    formats = {disk.number: disk.format for disk in new_disks(db, migration, 0)}
+    stay_files = all(formats[disk.n] == "qcow2" for disk in disks_of(db, migration.vm) if disk.format == "qcow2")
+    return migration.source != migration.target and stay_files
+
+
+def moving_snapshots(db: Reader | Tx, migration: Migration) -> list[StoredSnapshot]:
+    """Return the snapshots of which a migration copies something, the oldest first."""
+    rows = [row for row in snapshots_of(db, migration.vm) if row.memory_path or disks_inside(db, row.vm, row.id)]
+    return rows if rows and takes_snapshots_along(db, migration) else []
+
+
 def new_memory_paths(db: Reader | Tx, migration: Migration, generation: int) -> dict[str, str]:
     """Return the paths of the files with saved memory after a migration, by snapshot, the oldest first.
 
     Their names include the generation for the same reason as in ``target_path``.
     """
     vm, pool = migration.vm, storage.get_pool(db, migration.pool).path
-    rows = (row for row in snapshots_of(db, vm) if row.memory_path)
+    rows = (row for row in moving_snapshots(db, migration) if row.memory_path)
     return {row.id: f"{pool}/{vm}-{row.id}-{generation + 1}.memory" for row in rows}

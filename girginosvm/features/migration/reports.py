@@ -17,12 +17,19 @@ from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.migration import legacy
-from girginosvm.features.migration.disks import LeftoverDisk, NewDisk, new_disks, new_memory_paths
+from girginosvm.features.migration.disks import (
+    LeftoverDisk,
+    NewDisk,
+    new_disks,
+    new_memory_paths,
+    takes_snapshots_along,
+)
 from girginosvm.features.migration.handover import is_handed_over
 from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot.former_disks import leave_snapshots
 from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.records import find_pool
@@ -142,6 +149,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         is_handover = is_handed_over(tx, self.vm)
         left = LeftoverKind.TAKEN_OVER if is_handover else LeftoverKind.MOVED
         kind = LeftoverKind.DISKS_REPLACED if target == self.node else left
+        if not takes_snapshots_along(tx, migration):
+            leave_snapshots(tx, row, {disk.number for disk in new})
         _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
         pools = {disk.number: disk.pool for disk in new}
         move_snapshots(tx, self.vm, target, pools, new_memory_paths(tx, migration, row.generation))
@@ -283,6 +292,7 @@ def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
     disks = tuple(
         LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "" if disk.full_copy else disk.image)
         for disk in disks_of(tx, vm)
+        if not storage.holds_snapshots(tx, disk.path)
     )
     with_memory = (row for row in snapshots_of(tx, vm) if row.memory_path)
     return (*disks, *(LeftoverDisk(row.memory_path, row.pool, 0, "") for row in with_memory))

@@ -12,21 +12,26 @@ from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.snapshot.changed_disks import later_disks
-from girginosvm.features.snapshot.service import snapshots_of
+from girginosvm.features.migration.disks import moving_snapshots
+from girginosvm.features.migration.records import Migration
+from girginosvm.features.snapshot.changed_disks import disks_inside
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.hypervisor.vm_drivers import Snapshots
 from girginosvm.state.reader import Reader
 
 
-def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], mib_s: int = 0) -> SnapshotFiles:
+def snapshot_files(
+    reader: Reader, row: Migration, vm: DesiredVm, memory_paths: Iterable[str], mib_s: int = 0
+) -> SnapshotFiles:
     """Describe the files that hold the snapshots of a VM. The disks of ``vm`` must have their paths on this node."""
     disks = tuple(
         VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
         for d in vm.disks
+        if d.format == "qcow2" or row.is_offline
     )
-    ids = tuple(row.id for row in snapshots_of(reader, vm.id))
-    absent = frozenset((each, vm.disk(number).path) for each in ids for number in later_disks(reader, vm.id, each))
+    ids = tuple(snapshot.id for snapshot in moving_snapshots(reader, row))
+    inside = {each: disks_inside(reader, vm.id, each) for each in ids}
+    absent = frozenset((each, disk.path) for each in ids for disk in vm.disks if disk.number not in inside[each])
     return SnapshotFiles(ids=ids, absent=absent, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
 
 

@@ -24,7 +24,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
-from girginosvm.features.migration.disks import NewDisk, new_disks
+from girginosvm.features.migration.disks import NewDisk, moving_snapshots, new_disks
 from girginosvm.features.migration.handover import is_handed_over
 from girginosvm.features.migration.offline_transfer import send_stopped_vm
 from girginosvm.features.migration.outcome import (
@@ -51,7 +51,6 @@ from girginosvm.features.migration.waits import (
 from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready, why_not_released
-from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
@@ -344,9 +343,9 @@ class MigrationSource:
     def _load_files(self, reader: Reader, row: Migration) -> SnapshotFiles:
         if is_over(reader, row):  # the VM may have been deleted
             raise CANCELLED
-        rows = snapshots_of(reader, row.vm)
+        rows = moving_snapshots(reader, row)
         paths = (self._context.host_path(snapshot.memory_path) for snapshot in rows if snapshot.memory_path)
-        return snapshot_files(reader, desired_vm(reader, self._context, row.vm), paths, row.bandwidth_mib_s)
+        return snapshot_files(reader, row, desired_vm(reader, self._context, row.vm), paths, row.bandwidth_mib_s)
 
     async def _send_stopped(self, row: Migration, socket: str) -> None:
         files = await self._context.read(lambda reader: self._load_files(reader, row))
@@ -356,7 +355,7 @@ class MigrationSource:
         vm = row.vm
 
         def load(reader: Reader) -> SnapshotFiles | None:
-            return self._load_files(reader, row) if snapshots_of(reader, vm) else None
+            return self._load_files(reader, row) if moving_snapshots(reader, row) else None
 
         def show(percent: int) -> None:
             self._context.progress[vm] = percent

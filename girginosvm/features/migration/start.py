@@ -33,7 +33,7 @@ from girginosvm.features.replica.disks import request_iso
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.reserve import service as reserve
 from girginosvm.features.snapshot.parts import bytes_by_disk
-from girginosvm.features.snapshot.service import require_no_snapshots, snapshot_bytes
+from girginosvm.features.snapshot.service import require_keepable_snapshots, snapshot_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.space import bytes_on_file_system, with_space
 from girginosvm.features.vm import rows
@@ -106,7 +106,7 @@ def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
             ),
         )
     if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
-        require_no_snapshots(db, row, phrase("move to LVM"))
+        require_keepable_snapshots(db, row, phrase("move to LVM"))
     if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
         detail = phrase("cannot move VM {name}: it has new devices that need a restart", name=row.name)
         raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
@@ -297,7 +297,7 @@ def start_disk_copy(
     ``kind`` is the kind of the operation. ``pool`` is the one for all disks; without it, each keeps its own. The VM is
     running, or off. It can't be started or shut down meanwhile.
     """
-    require_no_snapshots(
+    require_keepable_snapshots(
         tx, row, phrase("be replicated") if kind == "vm.replicate" else phrase("change its pool on the same node")
     )
     if kind == "vm.replicate":

@@ -220,7 +220,7 @@ class Arrival:
 
         def load(reader: Reader) -> SnapshotFiles:
             paths = new_memory_paths(reader, row, row.generation).values()
-            return snapshot_files(reader, vm, map(context.host_path, paths))
+            return snapshot_files(reader, row, vm, map(context.host_path, paths))
 
         sockets = context.host.migrations.sockets(vm.id, is_target=True)
         log = SerialLogReceiver(sockets[LOG_SOCKET], context.serial_log_path(vm.id))

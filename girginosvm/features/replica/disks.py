@@ -12,8 +12,9 @@ from girginosvm.state.tx import Tx
 
 _SPARE_DISKS: Final = """SELECT c.*, -1 AS n, pool.path AS pool_path FROM disk_change c JOIN pool ON pool.id = c.pool
   WHERE vm = ? AND node = ? AND step IN ('attach', 'attached', 'release', 'released') ORDER BY minor"""
-_CHANGES_VOLUMES: Final = """SELECT 1 FROM disk_change JOIN replica USING (vm, node) WHERE vm = ? AND removing = 0
-  AND step IN ('attach', 'attached', 'release', 'released', 'drop') LIMIT 1"""
+_CHANGES_VOLUMES: Final = """SELECT 1 FROM disk_change JOIN replica USING (vm, node) WHERE vm = ?1 AND removing = 0
+  AND step IN ('attach', 'attached', 'release', 'released', 'drop')
+  UNION ALL SELECT 1 FROM vm_task WHERE vm = ?1 AND kind = 'vm.revert' LIMIT 1"""
 
 
 class ReplicatedDisk(Record, frozen=True, kw_only=True):
@@ -78,8 +79,11 @@ def volumes_on(db: Database, vm: str, node: str, *, with_spares: bool) -> list[D
 
 
 def changes_volumes(db: Database, vm: str) -> bool:
-    """Return whether a node is adding a volume to a VM's resource, or taking one away. The VM must not be protected
-    then: DRBD cannot promote a copy with an unfinished volume, and suspends all writes for one that has no peer."""
+    """Return whether a node is adding a volume to a VM's resource, taking one away, or reverting them.
+
+    The VM must not be protected then: DRBD cannot promote a copy with an unfinished volume, and suspends all writes for
+    one that has no peer. Half of a revert is of no use to a guest.
+    """
     return db.one(_CHANGES_VOLUMES, (vm,)) is not None
 
 

@@ -143,10 +143,6 @@ def _check_creation(tx: Tx, customer: Customer, command: CreateVm) -> None:
 def _check_rebuild(tx: Tx, customer: Customer, command: RebuildVm) -> None:
     if command.image:
         _require_offer(tx, customer, "image", command.image)
-    if ownership.own_snapshots(tx, command.vm):
-        raise Conflict(
-            "vm-has-snapshots", phrase("the snapshots of the VM prevent this; delete those that you do not need")
-        )
     if len(disks_of(tx, command.vm)) > 1:
         _require_no_hidden_snapshots(tx, command.vm)
 

@@ -13,6 +13,7 @@ from girginosvm.features.self_service import limits
 from girginosvm.features.self_service.operations import running_operations
 from girginosvm.features.self_service.ownership import shown_name
 from girginosvm.features.self_service.responses import Disk, Interface, Vm, VmDetail, VmState
+from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.queries import PUBLIC_STATE
 from girginosvm.features.vm.records import disks_of
@@ -86,7 +87,7 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
         disks=[Disk(disk.n, disk.size_bytes // GIB) for disk in disks],
         interfaces=interfaces,
         plan_disk_gb=limits.plan_disk_gb(reader, vm),
-        supports_snapshots={disk.format for disk in disks} == {"qcow2"} and len({disk.pool for disk in disks}) == 1,
+        supports_snapshots=supports_snapshots(reader, vm),
     )
 
 

@@ -2,15 +2,21 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.snapshot import clone, commands, queries, schema
+from girginosvm.features.snapshot import clone, commands, queries, schema, standby, volumes
 
 
 def _handlers() -> dict[Any, Any]:
     from girginosvm.features.snapshot.handlers import HANDLERS  # only the agent needs them
 
     return HANDLERS
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.snapshot.reconciler import StandbySnapshotReconciler  # only the agent needs it
+
+    return (StandbySnapshotReconciler(context),)
 
 
 MANIFEST: Final = Feature(
@@ -22,6 +28,8 @@ MANIFEST: Final = Feature(
         commands.RevertSnapshot,
         commands.DeleteSnapshot,
         clone.CloneVm,
+        standby.AskStandbyForSnapshot,
+        standby.ReportStandbySnapshot,
     ),
     schema=schema.CHANGES,
     holdings=(
@@ -29,8 +37,12 @@ MANIFEST: Final = Feature(
         Holding("snapshot", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=BY_COMMAND, move=Keep()),
         Holding("snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy()),
         Holding("snapshot_part", vm=Delete(), pool=Keep(), clone=LEFT_OUT, join=Copy()),
+        Holding("snapshot_volume", vm=Call(volumes.release_with_vm), clone=LEFT_OUT, join=Copy(), restore=Delete()),
+        Holding("snapshot_system", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",)),
+        Holding("snapshot_standby", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
     ),
     handlers=_handlers,
+    reconcilers=_reconcilers,
     event_messages={
         "vm.snapshot-asked": "a snapshot of VM {name} was requested",
         "vm.revert-asked": "a revert of VM {name} to a snapshot was requested",
@@ -38,6 +50,7 @@ MANIFEST: Final = Feature(
         "vm.copy-asked": "a clone of VM {name} was requested",
         "vm.clone-asked": "creation of VM {name} as a clone was requested",
         "vm.snapshot-created": "snapshot {snapshot} of VM {name} was created",
+        "vm.snapshot-on-one-node": "the standby node of VM {name} has no copy of snapshot {snapshot}",
         "vm.snapshot-reverted": "VM {name} was reverted to snapshot {snapshot}",
         "vm.snapshot-deleted": "snapshot {snapshot} of VM {name} was deleted",
         "vm.snapshot-left": "snapshot {snapshot} of VM {name} is left over; delete it",

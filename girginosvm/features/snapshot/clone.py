@@ -19,7 +19,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
-from girginosvm.features.snapshot import legacy, service
+from girginosvm.features.snapshot import legacy, service, volumes
 from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
@@ -73,12 +73,15 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
         if self.is_temporary:
             service.list_leftover(tx, vm, self.snapshot)
+            volumes.discard_copies(tx, vm, self.snapshot, vm.node)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         tasks.complete_task(tx, self.clone, {})
         return False
 
     def fail(self, tx: Tx, vm: Vm, code: str, problem: str, message: Message | None) -> None:
+        if self.is_temporary:  # a failover ends the task without the node that has made the copies
+            volumes.discard_copies(tx, vm, self.snapshot, vm.node)
         tasks.cancel_task(tx, self.clone, code, problem, message)
 
 
@@ -106,13 +109,18 @@ class CloneVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         source = tasks.get_own_vm(tx, self.vm)
         rows.check_name_free(tx, source.project, self.name)
-        is_temporary = not self.snapshot and supports_snapshots(tx, self.vm)
-        if not (self.snapshot or is_temporary) and (source.power == "on" or tasks.has_guest(tx, self.vm)):
+        runs = source.power == "on" or tasks.has_guest(tx, self.vm)
+        # Raw disks are read directly if that is possible, since their file system may have no reflinks.
+        has_only_files = all(disk.format == "qcow2" for disk in disks_of(tx, self.vm))
+        is_temporary = not self.snapshot and (runs or has_only_files) and supports_snapshots(tx, self.vm)
+        if not (self.snapshot or is_temporary) and runs:
             detail = phrase(
                 "VM {source} can only be cloned while it is off: its disks cannot have snapshots", source=source.name
             )
             raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source.name}")
         snapshot = service.get_snapshot(tx, self.vm, self.snapshot).id if self.snapshot else ""
+        if snapshot:
+            volumes.require_on_node(tx, source, service.get_snapshot(tx, self.vm, snapshot))
         clone = tx.new_id()
         later = later_disks(tx, self.vm, snapshot)
         self._insert_clone(tx, source, clone, [disk for disk in disks_of(tx, self.vm) if disk.n not in later])

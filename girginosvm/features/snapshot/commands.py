@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
+from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
@@ -14,33 +15,51 @@ from girginosvm.features.node.processors import host_processor
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
-from girginosvm.features.snapshot import legacy, parts, service
+from girginosvm.features.replica import service as replicas
+from girginosvm.features.snapshot import legacy, parts, service, standby, systems, volumes
 from girginosvm.features.snapshot.changed_disks import later_disks
+from girginosvm.features.snapshot.former_disks import keep_memory
 from girginosvm.features.snapshot.queries import SnapshotRef
 from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.records import Pool
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import rows, tasks
-from girginosvm.features.vm.capacity import require_space
+from girginosvm.features.vm.capacity import require_capacity, require_space
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of
+from girginosvm.features.vm.requirements import require_uefi
 from girginosvm.features.vm.service import OperationStarted
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 MAX_SNAPSHOTS: Final = 64
 
 
-def supports_snapshots(tx: Tx, vm: str) -> bool:
-    """Whether all disks of a VM are qcow2 files."""
-    return not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND format <> 'qcow2' LIMIT 1", (vm,))
+@since(level=3, before=legacy.supports_snapshots)
+def supports_snapshots(db: Database, vm: str) -> bool:
+    """Return whether all disks of a VM are in directories or thin pools."""
+    return all(disk.pool and pool_kind(storage.get_pool(db, disk.pool).path) != "lvm" for disk in disks_of(db, vm))
 
 
 @since(level=3, before=legacy.require_suitable_disks)
 def _require_suitable_disks(tx: Tx, vm: Vm) -> None:
     if not supports_snapshots(tx, vm.id):
-        detail = phrase("VM {vm} cannot have snapshots: a disk is replicated or on LVM", vm=vm.name)
-        raise Conflict("snapshot-unsupported", detail)
+        detail = phrase("VM {vm} cannot have snapshots: a disk is on LVM, but in no thin pool", vm=vm.name)
+        raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm migrate {vm.name} --to-pool POOL")
+
+
+def _pool_for_memory(tx: Tx, vm: Vm) -> Pool:
+    """Return the first directory pool of a VM's disks, or else the oldest one. libvirt saves memory only to a file."""
+    for pool in (
+        *(disk.pool for disk in disks_of(tx, vm.id)),
+        *tx.column("SELECT id FROM pool ORDER BY created_index, id"),
+    ):
+        if pool_kind((found := storage.get_pool(tx, pool)).path) == "directory":
+            return found
+    detail = phrase("cannot save the memory of VM {vm}: no storage pool is a directory", vm=vm.name)
+    raise Conflict("snapshot-unsupported", detail, hint=phrase("leave out --memory"))
 
 
 def _hardware(tx: Tx, vm: Vm) -> str:
@@ -108,15 +127,49 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     keep: int = 0
 
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
-        service.list_leftover(tx, vm, self.id, self.memory_path)
+        service.list_leftover(tx, vm, self.id, "" if volumes.instant_copies(tx, vm.id, self.id) else self.memory_path)
+
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        """Let the nodes delete the volumes. A failover ends the task without the node that has made them."""
+        standby.end_request(tx, vm, is_taken=False)
+        if volumes.instant_copies(tx, vm.id, self.id):
+            volumes.discard_copies(tx, vm, self.id, vm.node)
+            self._keep_memory(tx, vm)
+            volumes.release_volumes(tx, vm.id, snapshot=self.id)
+
+    def _keep_memory(self, tx: Tx, vm: Vm) -> None:
+        if self.memory_path:
+            sql = "SELECT id FROM pool WHERE path = ? ORDER BY created_index, id"
+            keep_memory(tx, vm, self.id, self.memory_path, tx.value(sql, (self.memory_path.rpartition("/")[0],)) or "")
+
+    def _insert_volumes(self, tx: Tx, vm: Vm, copies: list[volumes.InstantCopy], result: tasks.TaskResult) -> None:
+        others = standby.end_request(tx, vm, is_taken=bool(result.get("is_on_standby")))
+        for copy in copies:
+            used_bytes = int(result.get(parts.result_key(copy.n), 0))
+            volume = volumes.SnapshotVolume(
+                vm=vm.id,
+                snapshot=self.id,
+                n=copy.n,
+                path=copy.path,
+                size_bytes=copy.size_bytes,
+                reserved_bytes=used_bytes,
+            )
+            volumes.insert_volume(tx, volume)
+            for node in (vm.node, *others):
+                volumes.keep_on_node(tx, vm, node, copy.path, pool=copy.pool.id, size_bytes=used_bytes)
+        self._keep_memory(tx, vm)
+        if not others and replicas.uses_replicas(tx, vm.id):
+            _record(tx, "vm.snapshot-on-one-node", vm, self.name)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        if copies := volumes.instant_copies(tx, vm.id, self.id):
+            self._insert_volumes(tx, vm, copies, result)
         snapshot = service.ImportedSnapshot(
             id=self.id,
             name=self.name,
             note=self.note,
             consistency=str(result["consistency"]),
-            memory_path=self.memory_path,
+            memory_path="" if copies else self.memory_path,
             hardware=_hardware(tx, vm),
             schedule=self.schedule,
             booked_bytes=int(result["allocated_bytes"]),
@@ -126,7 +179,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
         shares = [
             parts.SnapshotPart(vm=vm.id, snapshot=self.id, n=disk.n, pool=disk.pool, booked_bytes=int(size))
             for disk in disks_of(tx, vm.id)
-            if (size := result.get(parts.result_key(disk.n)))
+            if disk.format == "qcow2" and (size := result.get(parts.result_key(disk.n)))
         ]
         parts.insert_parts(tx, shares)
         if self.memory_path:
@@ -163,9 +216,12 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     if memory and tx.one("SELECT 1 FROM vm_restart WHERE vm = ?", (vm.id,)):
         detail = phrase("cannot save the memory of VM {vm}: it has changes that need a restart", vm=vm.name)
         raise Conflict("snapshot-unsupported", detail, hint=f"girginosvm vm reboot {vm.name}")
-    available_bytes = require_space(tx, vm.node, disks[0].pool, vm.memory_bytes if memory else 0)
-    snapshot, directory = tx.new_id(), storage.get_pool(tx, disks[0].pool).path
-    memory_path = f"{directory}/{vm.id}-{snapshot}.memory" if memory else ""
+    pool = _pool_for_memory(tx, vm) if memory else storage.get_pool(tx, disks[0].pool)
+    available_bytes = require_space(tx, vm.node, pool.id, vm.memory_bytes if memory else 0)
+    if pool.id != disks[0].pool:
+        available_bytes = require_space(tx, vm.node, disks[0].pool, 0)
+    snapshot = tx.new_id()
+    memory_path = f"{pool.path}/{vm.id}-{snapshot}.memory" if memory else ""
     return CreateSnapshotTask(
         id=snapshot, name=name, note=note, memory_path=memory_path, available_bytes=available_bytes
     )
@@ -183,8 +239,8 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     examples=("girginosvm vm snapshot create web01 --name pre-upgrade",),
 )
 class CreateSnapshot(Command, frozen=True, kw_only=True):
-    """The guest agent, if there is one, flushes the file systems first. A VM with snapshots cannot be replicated or
-    rebuilt. A snapshot is no backup: it is lost with the disk."""
+    """The guest agent, if there is one, flushes the file systems first. A snapshot is no backup: it is lost with
+    its storage pool."""
 
     vm: VmRef
     name: Annotated[
@@ -214,6 +270,7 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     memory_path: str
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        systems.restore_system(tx, vm, self.id)
         _record(tx, "vm.snapshot-reverted", vm, self.name)
         return True
 
@@ -244,7 +301,12 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
-        memory_path = snapshot.memory_path if self.memory else ""
+        volumes.require_on_node(tx, row, snapshot, with_memory=self.memory)
+        if (firmware := systems.as_in_snapshot(tx, row, snapshot.id).firmware) != row.firmware:
+            require_capacity(tx, row, memory_bytes=0, firmware=firmware)
+            require_uefi(firmware, get_options(tx, row.id))
+        saved = volumes.volumes_of(tx, row.id, snapshot.id).get(volumes.MEMORY)
+        memory_path = (saved.path if saved else snapshot.memory_path) if self.memory else ""
         if memory_path and (snapshot.hardware != _hardware(tx, row) or later_disks(tx, self.vm, snapshot.id)):
             detail = phrase(
                 "the memory in snapshot {snapshot} does not fit: VM {name} was changed since",
@@ -257,6 +319,8 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
         if memory_path:
             _require_processor(tx, row, snapshot)
             rows.next_generation(tx, self.vm, power="on", stop_mode="", stop_by_ms=0)
+        if replicas.uses_replicas(tx, row.id):
+            replicas.end_protection(tx, row.id)  # no failover may start a disk that is half reverted
         task = RevertSnapshotTask(id=snapshot.id, name=snapshot.name, memory_path=memory_path)
         return tasks.start_task(tx, row, task)
 

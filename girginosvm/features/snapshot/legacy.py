@@ -3,6 +3,7 @@
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.records import Disk, Vm, disks_of
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 
@@ -19,3 +20,8 @@ def require_suitable_disks(tx: Tx, vm: Vm) -> None:
             "VM {vm} cannot have snapshots: its disks must be unreplicated files in one storage pool", vm=vm.name
         )
         raise Conflict("snapshot-unsupported", detail)
+
+
+def supports_snapshots(db: Database, vm: str) -> bool:
+    """Return whether all disks of a VM are qcow2 files."""
+    return all(disk.format == "qcow2" for disk in disks_of(db, vm))

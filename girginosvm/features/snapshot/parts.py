@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -50,10 +51,11 @@ def insert_parts(tx: Tx, parts: Iterable[SnapshotPart]) -> None:
         tx.insert("snapshot_part", **msgspec.structs.asdict(part))
 
 
-def release_parts(tx: Tx, vm: str, number: int) -> None:
-    """Release what the snapshots of a VM reserve for a disk that it no longer has."""
-    for part in parts_of(tx, vm):
-        if part.n == number:
-            sql = "UPDATE snapshot SET booked_bytes = booked_bytes - ? WHERE id = ?"
-            tx.execute(sql, (part.booked_bytes, part.snapshot))
-    tx.execute("DELETE FROM snapshot_part WHERE vm = ? AND n = ?", (vm, number))
+def release_part(tx: Tx, snapshot: StoredSnapshot, number: int) -> int:
+    """Release what a snapshot reserves inside one disk, and return how much that was."""
+    sql = "SELECT n, booked_bytes FROM snapshot_part WHERE vm = ? AND snapshot = ? ORDER BY n"
+    shares: dict[int, int] = tx.mapping(sql, (snapshot.vm, snapshot.id))
+    size_bytes = shares.get(number, 0) if number else snapshot.booked_bytes - sum(shares.values())
+    tx.execute("UPDATE snapshot SET booked_bytes = booked_bytes - ? WHERE id = ?", (size_bytes, snapshot.id))
+    tx.execute("DELETE FROM snapshot_part WHERE (vm, snapshot, n) = (?, ?, ?)", (snapshot.vm, snapshot.id, number))
+    return size_bytes

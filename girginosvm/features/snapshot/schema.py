@@ -71,4 +71,22 @@ END;
 """,
         level=3,
     ),
+    # ``volumes.py``, ``systems.py`` and ``standby.py`` describe these tables.
+    SchemaChange(
+        5,
+        """
+CREATE TABLE snapshot_volume (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, path TEXT NOT NULL, size_bytes INTEGER NOT NULL,
+  reserved_bytes INTEGER NOT NULL, keeps INTEGER NOT NULL, PRIMARY KEY (vm, snapshot, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX snapshot_volume_path ON snapshot_volume (path);
+CREATE TABLE snapshot_system (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, system TEXT NOT NULL, user_data TEXT NOT NULL, PRIMARY KEY (vm, snapshot)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE snapshot_standby (
+  vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, node TEXT NOT NULL, snapshot TEXT NOT NULL, state TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

@@ -12,6 +12,7 @@ from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.snapshot.parts import insert_parts, parts_of
 from girginosvm.features.snapshot.records import StoredSnapshot
+from girginosvm.features.snapshot.volumes import release_volumes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.state.reader import Reader
@@ -57,14 +58,21 @@ def require_no_snapshots(db: Reader | Tx, vm: Vm, what: Message | str) -> None:
         )
 
 
+@since(level=3, before=require_no_snapshots)
+def require_keepable_snapshots(db: Reader | Tx, vm: Vm, what: Message | str) -> None:
+    """Refuse to replace the disks of a VM with snapshots, but only while the cluster has no snapshot volumes."""
+
+
 def insert_snapshot(tx: Tx, vm: str, node: str, snapshot: ImportedSnapshot) -> None:
     """Insert the row of a snapshot, and book the snapshot's space in the pool of the VM's disks."""
     pool = disks_of(tx, vm)[0].pool
     tx.insert("snapshot", created_index=tx.index, vm=vm, node=node, pool=pool, **msgspec.structs.asdict(snapshot))
 
 
-def delete_snapshot(tx: Tx, vm: str, snapshot: str) -> None:
-    """Delete the rows of a snapshot, which releases its space."""
+def delete_snapshot(tx: Tx, vm: str, snapshot: str, *, purge: bool = True) -> None:
+    """Delete the rows of a snapshot, which releases its space. Without ``purge`` its volumes are retained."""
+    release_volumes(tx, vm, snapshot=snapshot, purge=purge)
+    tx.execute("DELETE FROM snapshot_system WHERE vm = ? AND snapshot = ?", (vm, snapshot))
     tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
     tx.execute("DELETE FROM snapshot_later_disk WHERE vm = ? AND snapshot = ?", (vm, snapshot))
 
@@ -77,6 +85,12 @@ def append_id_to_name(tx: Tx, vm: str, name: str) -> None:
 
 def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
     """List a snapshot that a node could not delete after a task, so that a user can. Its memory is never loaded."""
+    disks = disks_of(tx, vm.id)
+    if all(disk.format == "raw" for disk in disks):
+        return
+    for disk in disks:
+        if disk.format == "raw":  # its copy is deleted like a retained disk
+            tx.insert("snapshot_later_disk", vm=vm.id, snapshot=snapshot, n=disk.n)
     leftover = ImportedSnapshot(
         id=snapshot,
         name=f"leftover-{snapshot[-8:]}",
@@ -92,10 +106,15 @@ def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
     tx.event("vm.snapshot-left", "vm", vm.id, event_text("vm.snapshot-left", name=vm.name, snapshot=leftover.name))
 
 
-def leave_in_disks(tx: Tx, vm: Vm) -> None:
-    """Forget the snapshots of a VM that gets other disks. Its node deletes the files with their saved memory."""
+def leave_in_disks(tx: Tx, vm: Vm, *, purge: bool, before_index: int | None = None) -> None:
+    """Forget the snapshots of a VM that gets other disks. Its node deletes the files with their saved memory.
+
+    ``purge`` also deletes their volumes. With ``before_index``, only those older than that log entry are forgotten.
+    """
     for row in snapshots_of(tx, vm.id):
-        delete_snapshot(tx, vm.id, row.id)
+        if before_index is not None and row.created_index >= before_index:
+            continue
+        delete_snapshot(tx, vm.id, row.id, purge=purge)
         if row.memory_path:
             columns = {"pool": row.pool, "image": "", "vm_name": vm.name, "vm": vm.id}
             storage.retain_disk(tx, vm.node, row.memory_path, size_bytes=vm.memory_bytes, **columns)

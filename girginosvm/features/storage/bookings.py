@@ -18,10 +18,12 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
 # The disks of VMs, retained disks, the copies of replicated disks, and the new disks of restores and migrations. Of
-# the last ones only the name is given, without directory and suffix.
+# the last ones only the name is given, without directory and suffix. Thin snapshots and reflinks are left out: the
+# blocks that they share with a disk would count twice.
 _VOLUMES = """
 SELECT path, size_bytes, vm FROM vm JOIN vm_disk ON vm_disk.vm = vm.id WHERE node = ?1 AND pool <> ''
 UNION ALL SELECT path, size_bytes, '' FROM disk_kept WHERE node = ?1 AND pool <> ''
+  AND path NOT IN (SELECT path FROM snapshot_volume WHERE path NOT LIKE '%.qcow2')
 UNION ALL SELECT backing, size_bytes, '' FROM replica JOIN replica_disk USING (vm)
   WHERE node = ?1 AND (booked OR vm IN (SELECT id FROM vm WHERE node = ?1) AND NOT removing)
 UNION ALL SELECT backing, size_bytes, '' FROM disk_change WHERE node = ?1

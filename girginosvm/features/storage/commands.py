@@ -20,7 +20,7 @@ from girginosvm.features.storage.records import (
     find_retained_disk,
     find_retained_disk_at,
 )
-from girginosvm.features.storage.service import get_pool
+from girginosvm.features.storage.service import get_pool, require_no_snapshots_in
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -160,7 +160,7 @@ class RemovePool(Command, frozen=True, kw_only=True):
 
 
 def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
-    """Return a retained disk. Raises NotFound if there is none, and Conflict if it is being deleted."""
+    """Return a retained disk. Raises NotFound if there is none, and Conflict if it is in use or being deleted."""
     row = find_retained_disk(tx, disk)
     if row is None:
         raise NotFound(
@@ -173,6 +173,7 @@ def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
             "disk-deleting",
             phrase("{path} is already being deleted on {node}", path=row.path, node=nodes.node_name(tx, row.node)),
         )
+    require_no_snapshots_in(tx, row.path)
     return row
 
 

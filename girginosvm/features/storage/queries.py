@@ -9,7 +9,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.service import node_names
 from girginosvm.features.storage import records
 from girginosvm.features.storage.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
-from girginosvm.features.storage.service import pool_capacity
+from girginosvm.features.storage.service import holds_snapshots, pool_capacity
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -177,7 +177,7 @@ class ListDisks(ListQuery, frozen=True, kw_only=True):
                 image=row.image_name,
                 node=row.node_name,
                 since=rfc3339(row.retained_at_ms),
-                state="deleting" if row.deleting else "retained",
+                state="deleting" if row.deleting else "snapshot" if holds_snapshots(reader, row.path) else "retained",
                 problem=row.problem,
                 project=row.project,
                 purge_at=rfc3339(row.purge_at_ms) if row.purge_at_ms else None,

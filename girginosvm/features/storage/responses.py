@@ -66,8 +66,9 @@ class AcceptancePreview(msgspec.Struct, frozen=True, kw_only=True):
 
 class RetainedDisk(msgspec.Struct, frozen=True, kw_only=True):
     """A disk that was kept when its VM was deleted. ``image``: the image that it is a linked clone of. ``node``: where
-    its file is, at ``path``. ``state``: retained or deleting. ``problem``: that of its pool on that node, for which a
-    deletion may wait. ``project``: empty if it is not known. ``purge_at``: when it is deleted by itself."""
+    its file is, at ``path``. ``state``: retained, deleting, or snapshot if it holds snapshots of its VM.
+    ``problem``: that of its pool on that node, for which a deletion may wait. ``project``: empty if it is not known.
+    ``purge_at``: when it is deleted by itself."""
 
     id: str
     path: str

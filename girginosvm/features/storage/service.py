@@ -2,7 +2,7 @@
 
 import msgspec
 
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import InUse, NotFound
 from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.placement_types import PoolSpace
@@ -90,6 +90,27 @@ def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, ima
 def _take_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
     """Remove and return the row that version 1 of an adoption has left for a disk. It names the disk's image."""
     return remove_retained_disk(tx, node, path)
+
+
+def retain_again(tx: Tx, node: str, path: str, *, size_bytes: int, vm: str) -> None:
+    """Give a retained disk its full size and the project of its VM, when it no longer belongs to a snapshot."""
+    if row := remove_retained_disk(tx, node, path):
+        insert_retained_disk(
+            tx, node, path, pool=row.pool, size_bytes=size_bytes, image=row.image, vm_name=row.vm_name, vm=vm
+        )
+
+
+def holds_snapshots(db: Database, path: str) -> bool:
+    """Return whether snapshots of a VM need the retained disks with this path."""
+    return db.one("SELECT 1 FROM snapshot_volume WHERE path = ? LIMIT 1", (path,)) is not None
+
+
+def require_no_snapshots_in(db: Database, path: str) -> None:
+    """Raise InUse ``disk-taken`` if snapshots of a VM need the retained disks with this path."""
+    sql = "SELECT name FROM vm WHERE id IN (SELECT vm FROM snapshot_volume WHERE path = ?) ORDER BY id"
+    if name := db.value(sql, (path,)):
+        detail = phrase("{path} holds snapshots of VM {name}; delete those first", path=path, name=name)
+        raise InUse("disk-taken", detail, hint=f"girginosvm vm snapshot list {name}")
 
 
 def purge_disk(tx: Tx, node: str, path: str) -> None:

@@ -71,6 +71,7 @@ _VMS: Final = f"""SELECT vm.id AS object, vm.name, vm.project, vm.external_id,
   {_DISKS} + {_COMING_DISKS} AS disk_bytes, {_PUBLIC_ADDRESSES} AS addresses,
   (SELECT count(*) FROM snapshot WHERE vm = vm.id) + {_COMING_SNAPSHOT} AS snapshots,
   (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot WHERE vm = vm.id)
+    + (SELECT ifnull(sum(reserved_bytes), 0) FROM snapshot_volume WHERE vm = vm.id)
     + iif({_COMING_SNAPSHOT}, {_DISKS} + iif(t.task ->> 'memory_path' = '', 0, vm.memory_bytes), 0) AS snapshot_bytes
   FROM usage_change c CROSS JOIN vm ON vm.id = c.object
   LEFT JOIN vm_surplus s ON s.vm = vm.id LEFT JOIN vm_task t ON t.vm = vm.id

@@ -9,6 +9,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.service import ensure_project
 from girginosvm.features.expected_vm.service import require_name_not_reserved
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.records import find_retained_disk_at
 from girginosvm.features.vm import legacy
 from girginosvm.features.vm.records import Disk, Nic, Vm, has_delete_protection
 from girginosvm.state.tx import Tx
@@ -68,6 +69,8 @@ def claim_disk(tx: Tx, vm: str, n: int, path: str, **columns: str | int) -> None
     )
     if other is not None:
         raise Conflict("disk-taken", phrase("{path} is a disk of VM {name}", path=path, name=other["name"]))
+    if find_retained_disk_at(tx, node, path):
+        storage.require_no_snapshots_in(tx, path)
     retained = storage.remove_retained_disk(tx, node, path)
     if retained is not None and not columns["pool"]:
         columns |= {"pool": retained.pool, "size_bytes": retained.size_bytes}

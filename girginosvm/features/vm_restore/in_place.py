@@ -102,7 +102,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
 def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
     """Replicated disks are retained or deleted when their nodes have taken them out of DRBD."""
-    snapshots.leave_in_disks(tx, vm)
+    snapshots.leave_in_disks(tx, vm, purge=purge)
     is_replicated = replicas.uses_replicas(tx, vm.id)
     if is_replicated:
         standby = replicas.other_node(tx, vm.id, vm.node)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import time
 import zlib
 from asyncio import StreamReader, StreamWriter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DiskSpec, DomainSpec, PowerState
+from girginosvm.core.failpoints import failpoint
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, PowerState, VolumeSpec
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.vm_types import Consistency, Counters, Definition, SnapshotFiles, SnapshotSpec
@@ -81,7 +82,7 @@ class FakeSnapshots:
     def __init__(self, state: FakeHostState, domains: FakeDomains) -> None:
         self._state, self._domains = state, domains
 
-    async def create(self, spec: SnapshotSpec) -> Consistency:
+    async def create(self, spec: SnapshotSpec, capture: Callable[[], Awaitable[None]] | None = None) -> Consistency:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.create")
         self._domains.require_responding(spec.vm)
@@ -95,9 +96,12 @@ class FakeSnapshots:
                 saved[spec.id] = msgspec.to_builtins(domain.processor)
             with self._state.edit("saved_guests") as saved:
                 saved[spec.id] = msgspec.to_builtins(self._domains.guests.save(spec.vm))
+        if capture is not None:
+            await capture()
         contents = self._state.section("contents")
-        with self._state.edit("snapshots") as snapshots:
-            snapshots[spec.id] = {disk.path: contents.get(disk.path, "") for disk in spec.disks}
+        if spec.disks:
+            with self._state.edit("snapshots") as snapshots:
+                snapshots[spec.id] = {disk.path: contents.get(disk.path, "") for disk in spec.disks}
         return "memory" if spec.memory_path else "frozen" if self._domains.has_guest(spec.vm) else "stopped"
 
     async def resume_guest(self, vm: str) -> None:
@@ -110,14 +114,15 @@ class FakeSnapshots:
         await self._state.apply_faults("snapshots.revert")
         self._domains.require_responding(spec.vm)
         require_visible(self._state, *(disk.path for disk in spec.disks))
-        snapshot = self._state.section("snapshots").get(spec.id, {})
-        if missing := [disk.path for disk in spec.disks if disk.path not in snapshot]:
+        snapshot = {disk.path: self._read(spec.volumes.get(disk.path, disk), spec.id) for disk in spec.disks}
+        if missing := [path for path, content in snapshot.items() if content is None]:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {missing[0]}")
         if not self._domains.has_guest(spec.vm):
             self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         self._domains.kill(spec.vm)
-        with self._state.edit("contents") as contents:
-            contents.update({disk.path: snapshot[disk.path] for disk in spec.disks})
+        for path, content in snapshot.items():
+            self._write(path, content or "")
+            failpoint("snapshot.disk-reverted")
         if spec.memory_path:
             guest = msgspec.convert(self._state.section("saved_processors").get(spec.id), GuestProcessor | None)
             require_runnable(self._state, guest)
@@ -126,6 +131,18 @@ class FakeSnapshots:
             self._domains.guests.load(spec.vm, saved, defines=False)
             if spec.domain is not None:
                 self._domains.guests.set_limits(spec.vm, spec.domain.limits)
+
+    def _read(self, source: DiskSpec | VolumeSpec, snapshot: str) -> str | None:
+        """Return what a qcow2 file has in a snapshot, or what a raw volume has. Returns None if that does not exist."""
+        require_visible(self._state, source.path)
+        content: str | None = self._state.section("snapshots").get(snapshot, {}).get(source.path)
+        if source.format == "raw" and source.path in self._state.section("volumes"):
+            content = self._state.section("contents").get(source.path, "")
+        return content
+
+    def _write(self, path: str, content: str) -> None:
+        with self._state.edit("contents") as contents:
+            contents[path] = content
 
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
@@ -137,17 +154,20 @@ class FakeSnapshots:
         if spec.id in self._state.section("snapshots"):
             self._domains.backup_jobs.require_unexported(*(disk.path for disk in spec.disks))
         with self._state.edit("snapshots") as snapshots:
-            snapshots.pop(spec.id, None)
+            paths = {disk.path for disk in spec.disks}
+            if elsewhere := {path: held for path, held in snapshots.pop(spec.id, {}).items() if path not in paths}:
+                snapshots[spec.id] = elsewhere
 
-    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
+    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec, volume: VolumeSpec | None = None) -> None:
         """See ``Snapshots``."""
         await self._state.apply_faults("snapshots.export")
         require_visible(self._state, source.path, target.path)
-        found = self._state.section("snapshots")[snapshot] if snapshot else self._state.section("contents")
-        if snapshot and source.path not in found:
+        content = (
+            self._read(volume or source, snapshot) if snapshot else self._state.section("contents").get(source.path, "")
+        )
+        if content is None:
             raise HostError("program-failed", f"qemu-img failed: {source.path} has no snapshot {snapshot}")
-        with self._state.edit("contents") as contents:
-            contents[target.path] = found.get(source.path, "")
+        self._write(target.path, content)
 
     async def send(
         self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter, on_progress: Callable[[int], None]

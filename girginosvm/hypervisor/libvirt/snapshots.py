@@ -9,7 +9,8 @@ import asyncio
 import contextlib
 import os
 from asyncio import StreamReader, StreamWriter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 from xml.etree import ElementTree as ET
@@ -18,7 +19,8 @@ import libvirt
 import libvirt_qemu
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DiskSpec, DomainSpec
+from girginosvm.core.failpoints import failpoint
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
 from girginosvm.core.host.vm_types import Consistency, SnapshotFiles, SnapshotSpec
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.disk_switch import require_defined_disks
@@ -33,6 +35,7 @@ from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
 from girginosvm.hypervisor.qemu_monitor import block_nodes, job_socket, monitor
 from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage.snapshot_volumes import has_snapshot, revert_disk, write_snapshot
 
 _TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest
 _ABORT_INTERVAL_S: Final = 0.5
@@ -49,20 +52,25 @@ class LibvirtSnapshots:
     def __init__(self, connection: LibvirtConnection) -> None:
         self._connection = connection
 
-    async def create(self, spec: SnapshotSpec) -> Consistency:
+    async def create(self, spec: SnapshotSpec, capture: Callable[[], Awaitable[None]] | None = None) -> Consistency:
         """See ``Snapshots``."""
         await self.delete(spec)
-        consistency = await self._create_in_guest(spec)
+        consistency = await self._create_in_guest(spec, capture)
         if consistency is None and spec.memory_path:
             raise HostError("domain-off", "cannot save the memory of the VM: it is not running")
+        if consistency is None and capture is not None:
+            await capture()
         for disk in spec.disks:
             if consistency is None or disk.path not in await self._open_paths(spec.vm):
                 await qemu_img.change_disk("snapshot", "-c", spec.id, *qemu_img.qcow2_options(disk.path))
         return consistency or "stopped"
 
-    async def _create_in_guest(self, spec: SnapshotSpec) -> Consistency | None:
+    async def _create_in_guest(
+        self, spec: SnapshotSpec, capture: Callable[[], Awaitable[None]] | None
+    ) -> Consistency | None:
         """A cancellation aborts the saving of the memory, and waits for the thread, which lets the guest continue."""
-        call = asyncio.create_task(self._with_guest(spec.vm, "creating a snapshot", lambda guest: _create(guest, spec)))
+        create = partial(_create, spec=spec, capture=None if capture is None else _for_thread(capture))
+        call = asyncio.create_task(self._with_guest(spec.vm, "creating a snapshot", create))
         try:
             return await asyncio.shield(call)
         except asyncio.CancelledError:
@@ -80,15 +88,20 @@ class LibvirtSnapshots:
 
     async def revert(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``. Nothing is changed unless all parts of the snapshot exist."""
-        missing = [disk.path for disk in spec.disks if spec.id not in await qemu_img.list_snapshots(disk.path)]
+        sources: list[DiskSpec | VolumeSpec] = [spec.volumes.get(disk.path, disk) for disk in spec.disks]
+        missing = [source.path for source in sources if not await has_snapshot(source, spec.id)]
         if spec.memory_path and not Path(spec.memory_path).exists():
             missing.append(spec.memory_path)
         if missing:
             raise HostError("snapshot-lost", f"the VM was not changed: the snapshot is missing in {missing[0]}")
         await self._with_guest(spec.vm, "powering off", lambda domain: domain.destroy())
         for disk in spec.disks:
-            await qemu_img.change_disk("snapshot", "-a", spec.id, *qemu_img.qcow2_options(disk.path))
-            await grow_file(disk, spec.sizes.get(disk.path, 0))  # the snapshot has brought back its own size
+            if volume := spec.volumes.get(disk.path):
+                await revert_disk(volume, spec.id, disk, spec.sizes.get(disk.path, 0))
+            else:
+                await qemu_img.change_disk("snapshot", "-a", spec.id, *qemu_img.qcow2_options(disk.path))
+                await grow_file(disk, spec.sizes.get(disk.path, 0))  # the snapshot has brought back its own size
+            failpoint("snapshot.disk-reverted")
         if spec.memory_path:
             await self._connection.call_separately(
                 f"loading the memory of {spec.vm}",
@@ -106,9 +119,12 @@ class LibvirtSnapshots:
         if spec.memory_path:
             await asyncio.to_thread(Path(spec.memory_path).unlink, missing_ok=True)
 
-    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec) -> None:
+    async def export(self, snapshot: str, source: DiskSpec, target: DiskSpec, volume: VolumeSpec | None = None) -> None:
         """See ``Snapshots``."""
-        await qemu_img.convert(source, target, snapshot=snapshot)
+        if volume is None:
+            await qemu_img.convert(source, target, snapshot=snapshot)
+        else:
+            await write_snapshot(volume, snapshot, target)
 
     async def send(
         self, files: SnapshotFiles, reader: StreamReader, writer: StreamWriter, on_progress: Callable[[int], None]
@@ -134,7 +150,17 @@ class LibvirtSnapshots:
         return await self._connection.call_separately(f"{action} of {vm}", call, timeout_s=_TIMEOUT_S)
 
 
-def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
+def _for_thread(work: Callable[[], Awaitable[None]]) -> Callable[[], None]:
+    """Return a function with which another thread runs ``work`` in this event loop, and waits for it."""
+    loop = asyncio.get_running_loop()
+
+    async def run() -> None:
+        await work()
+
+    return lambda: asyncio.run_coroutine_threadsafe(run(), loop).result()
+
+
+def _create(domain: Any, spec: SnapshotSpec, capture: Callable[[], None] | None) -> Consistency:
     nodes = block_nodes(domain)
     actions = [
         {"type": "blockdev-snapshot-internal-sync", "data": {"device": nodes[disk.path]["node-name"], "name": spec.id}}
@@ -146,6 +172,10 @@ def _create(domain: Any, spec: SnapshotSpec) -> Consistency:
             record_origin(domain.connect(), domain)
             _pause(domain)
         consistency: Consistency = "memory" if spec.memory_path else "frozen" if _freeze(domain) else "crash"
+        if capture is not None:
+            if domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING:  # QEMU flushes all disks when it pauses a guest
+                _pause(domain)
+            capture()
         monitor(domain, "transaction", actions=actions)  # first: after saving the memory QEMU cannot write its disks
         if spec.memory_path:
             _save_memory(domain, spec.memory_path)
@@ -229,13 +259,15 @@ def _on_this_host(definition: str, spec: DomainSpec) -> str:
     A guest does not notice them, and those it had may be another VM's by now."""
     root = ET.fromstring(definition)
     _copy_host_settings(ET.fromstring(domain_xml(spec)), root)
-    paths = {disk.target: disk.path for disk in (*spec.disks, *spec.drives)}
+    present = {disk.target: disk for disk in (*spec.disks, *spec.drives) if disk.path}
     for disk in root.iterfind("devices/disk"):
         for chain in disk.findall("backingStore"):  # libvirt reads it from the file
             disk.remove(chain)
         for target in disk.iterfind("target"):
-            if path := paths.get(target.get("dev", "")):
-                set_disk_path(disk, path)
+            if found := present.get(target.get("dev", "")):
+                set_disk_path(disk, found.path)
+                for driver in disk.iterfind("driver"):
+                    driver.set("type", found.format)
     for elements, attribute, path in (
         ("*/source[@mode='bind'][@path]", "path", spec.serial_socket),
         ("*/log", "file", spec.serial_log),

@@ -250,6 +250,11 @@ async def extend(path: str, size_bytes: int, extents: list[str]) -> None:
     await _change("lvextend", "--size", f"{size_bytes}b", path, *extents)
 
 
+async def rename(path: str, new_path: str) -> None:
+    """Give a volume another name in its volume group."""
+    await _change("lvrename", path, new_path)
+
+
 async def mark_complete(path: str) -> None:
     """Declare that all data of the volume is on the disk."""
     await _change("lvchange", "--deltag", INCOMPLETE_TAG, path)

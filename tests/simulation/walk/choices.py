@@ -116,7 +116,7 @@ def has_snapshots(choices, vm):
 
 
 def has_changeable_disks(choices, vm):
-    return not (vm.adopted or has_snapshots(choices, vm))
+    return not vm.adopted
 
 
 def is_plain(choices, vm):
@@ -124,4 +124,5 @@ def is_plain(choices, vm):
 
 
 def can_have_snapshots(choices, vm):
-    return not vm.adopted and {(disk.pool, disk.format) for disk in vm.disks} == {(vm.disks[0].pool, "qcow2")}
+    thick = {pool.name for pool in choices.cluster.list("ListPools") if pool.kind == "lvm"}
+    return not vm.adopted and thick.isdisjoint(disk.pool for disk in vm.disks)

@@ -58,6 +58,15 @@ class Domains(FakeDomains):
 class Volumes(FakeVolumes):
     """The section ``full_pools`` has the pools without space, and ``bases`` the image of each linked clone."""
 
+    def __init__(self, host):
+        super().__init__(host.state)
+        self._host = host
+
+    def _copy_origin(self, spec):
+        size_bytes = super()._copy_origin(spec)
+        self._state.section("contents")[spec.path] = self._host.read_backing(spec.origin)
+        return size_bytes
+
     async def facts(self, path):
         facts = await super().facts(path)
         free_bytes = 0 if path in self._state.section("full_pools") else facts.free_bytes
@@ -93,18 +102,29 @@ class Snapshots(FakeSnapshots):
         super().__init__(host.state, host.domains)
         self._host = host
 
-    async def export(self, snapshot, source, target):
-        await super().export(snapshot, source, target)
-        if resource := self._host.replicas.find(source.path):
+    async def export(self, snapshot, source, target, volume=None):
+        await super().export(snapshot, source, target, volume)
+        if volume is None and (resource := self._host.replicas.find(source.path)):
             try:
                 self._host.replicas.read(resource["vm"])
             except OSError as error:
                 raise HostError("program-failed", str(error)) from error
             self._host.write(target.path, self._host.read(source.path))
 
-    async def create(self, spec):
-        _require_space(self._state, str(Path(spec.disks[0].path).parent))
-        return await super().create(spec)
+    async def create(self, spec, capture=None):
+        for disk in spec.disks[:1]:
+            _require_space(self._state, str(Path(disk.path).parent))
+        self._host.paused_vms.add(spec.vm)
+        try:
+            return await super().create(spec, capture)
+        finally:
+            self._host.paused_vms.discard(spec.vm)
+
+    def _write(self, path, content):
+        try:
+            self._host.write(path, content)
+        except OSError as error:
+            raise HostError("program-failed", str(error)) from error
 
 
 def _require_space(state, pool):

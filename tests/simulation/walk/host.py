@@ -34,7 +34,8 @@ class Host:
         self.settings = Settings(root=self.root, fake_host=True)
         self.settings.path("images").mkdir(parents=True)
         self.state = state = drivers.HostState(self.root, world.timing, kill_agent)
-        self.domains, self.volumes = drivers.Domains(state), drivers.Volumes(state)
+        self.domains, self.volumes = drivers.Domains(state), drivers.Volumes(self)
+        self.paused_vms = set()  # for a snapshot
         self.replicas, self.snapshots = drivers.Replicas(state), drivers.Snapshots(self)
         self.images, self.seeds = drivers.Images(state), drivers.Seeds(state)
         self.bridges, self.filter, self.facts = FakeBridges(state), FakeFilter(state), FakeFacts(state)
@@ -77,6 +78,15 @@ class Host:
             return msgspec.json.decode(copy.content or "{}").get(path, "")
         path = self.path(path)
         return self.state.section("contents").get(path, "") if path in self.state.section("volumes") else None
+
+    def read_backing(self, path):
+        """The content of a volume, which may be this host's copy of a replicated disk."""
+        for resource in self.state.section("replicas").values():
+            for disk in resource["disks"]:
+                if disk["backing"] == path:
+                    copy = self._world.links[resource["vm"]].read().copies[resource["node"]]
+                    return msgspec.json.decode(copy.content or "{}").get(f"/dev/drbd{disk['minor']}", "")
+        return self.read(path)
 
     def write(self, path, content):
         """Write to a disk. Raises OSError if DRBD refuses it. As with an open file, a deleted disk takes the write."""

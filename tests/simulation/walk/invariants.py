@@ -6,6 +6,7 @@ from collections import Counter
 from pathlib import Path
 
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.features.snapshot.changed_disks import disks_inside
 from tests.support.fake_network import answered_addresses
 from tests.support.usage_records import check_usage
 
@@ -87,6 +88,7 @@ class _NodeAudit:
         """Volumes, replicas, snapshots, seeds and images are those that the lists have."""
         disks = [disk for vm in self._vms for disk in vm.disks if not disk.path.startswith("/dev/drbd")]
         listed = [self._host.path(disk.path) for disk in (*disks, *self._list("ListDisks"))]
+        listed = [path for path in listed if not path.endswith(".memory")]  # a fake host keeps it elsewhere
         listed += [disk["backing"] for disk in self._replica_disks()]
         for vm in self._list("ListVms", foreign=True):
             if not vm.ours and vm.id in self._section("domains"):
@@ -98,7 +100,12 @@ class _NodeAudit:
         replicas = self._list("ListReplicas")
         yield from _compare("replicas", self._section("replicas").keys(), [each.vm_id for each in replicas])
         yield from (f"replicas: {each.vm} is {each.disk}" for each in replicas if each.disk != "up-to-date")
-        snapshots = [each.id for vm in self._vms for each in self._cluster.list("ListSnapshots", vm=vm.id)]
+        snapshots = [
+            each.id
+            for vm in self._vms
+            for each in self._cluster.list("ListSnapshots", vm=vm.id)
+            if disks_inside(self._cluster.engine.reader, vm.id, each.id)
+        ]
         yield from _compare("snapshots", self._snapshots_outside_retained_disks(), snapshots)
         # The seed of a VM on another node may stay while this one could start a warm standby for it.
         waiting = {vm.id for vm in self._cluster.vms() if vm.node != self._node.name and vm.desired == "on"}
@@ -159,6 +166,8 @@ class _NodeAudit:
                 yield f"bookings: {node.memory_used_mb} MiB of memory are booked, and its VMs have {used_mb}"
         # A backing volume is a little larger than its disk, for the metadata of DRBD.
         sizes = self._section("volumes") | {disk["backing"]: disk["size_bytes"] for disk in self._replica_disks()}
+        for row in self._cluster.engine.rows("SELECT * FROM snapshot_volume WHERE path GLOB '*-snap*'"):
+            sizes.pop(self._host.path(row["path"]), None)  # it reserves the data of its disk, which takes no space here
         used, booked = Counter(), Counter()  # by path, which pools may share
         for path, size in sizes.items():
             used[self._pool_of(path)] += size // GIB * GIB

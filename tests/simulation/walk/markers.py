@@ -20,13 +20,14 @@ _COPIES = ("CreateSnapshot", "CloneVm")
 
 
 def disks_without_snapshot(cluster, vm, name):
-    """The numbers of the disks whose volumes lack a snapshot, according to their host."""
+    """The numbers of the disks that have a snapshot neither inside, according to their host, nor in a volume."""
     ids = [each.id for each in cluster.list("ListSnapshots", vm=vm.id) if each.name == name] if name else []
     if not ids:
         return set()
     host = cluster.node(vm.node).host
     paths = host.state.section("snapshots").get(ids[0], {})
-    return {disk.number for disk in vm.disks if host.path(disk.path) not in paths}
+    outside = {row["n"] for row in cluster.engine.rows("SELECT * FROM snapshot_volume") if row["snapshot"] == ids[0]}
+    return {disk.number for disk in vm.disks if host.path(disk.path) not in paths} - outside
 
 
 class Markers:
@@ -52,7 +53,7 @@ class Markers:
         busy = {id_ for _, _, vm, _, clone in self._requests for id_ in (vm.id, clone)}
         for vm in cluster.vms():
             for node in cluster.nodes:
-                if vm.id not in busy and vm.id in node.host.running_vms():
+                if vm.id not in busy | node.host.paused_vms and vm.id in node.host.running_vms():
                     self._write_disks(node.host, vm)
 
     def _write_disks(self, host, vm):

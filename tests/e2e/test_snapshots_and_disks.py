@@ -5,8 +5,10 @@ import json
 import pytest
 
 from girginosvm.core.parsing.units import GIB
-from tests.e2e.test_disk_safety import lab, shared_lab  # noqa: F401
+from tests.e2e.test_disk_safety import Lab, lab, shared_lab  # noqa: F401
+from tests.support.lab.namespaces import wait_until
 from tests.support.lab.serial_guest import Guest
+from tests.support.node_processes import LocalApi
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
@@ -109,3 +111,21 @@ def test_snapshot_in_a_former_disk_is_reverted_and_cloned(hosts, change):
     assert read_markers(hosts, vm) == [(3, 1, 0)]
     hosts.do(f"{path}/snapshots/new/revert")
     assert read_markers(hosts, vm) == [(3, 3, 3)]
+
+
+def test_agent_that_is_killed_between_two_disks_completes_the_revert(hosts):
+    node, fuse = hosts.cluster.nodes["h1"], hosts.h1.root / "fuse"
+    vm = hosts.create("web", disk_gb=1, start=False)
+    path = f"/v1/vms/{vm}"
+    hosts.do(f"{path}/disks", size_gb=1)
+    write_marker(hosts, vm, 1)
+    hosts.do(f"{path}/snapshots", name="old")
+    write_marker(hosts, vm, 2)
+    node.kill_all()
+    node.start(GIRGINOSVM_POINTS_FUSE=str(fuse))
+    fuse.write_text("agent/snapshot.revert-disk:after")
+    other = Lab(hosts.cluster)
+    other.api = LocalApi(hosts.h2.root)
+    wait_until(lambda: "operation" in other.api.call("POST", f"{path}/snapshots/old/revert", {}), 60, "the request")
+    wait_until(lambda: not other.api.call("GET", "/v1/operations?filter=state=running")["items"], 120, "the revert")
+    assert (fuse.exists(), read_markers(other, vm)) == (False, [(1, 1, 1), (1, 1, 1)])

@@ -112,7 +112,7 @@ def test_disk_of_vm_with_snapshot_is_enlarged(page: Page, node: Node) -> None:
     vm = create_vm(node, "growing")
     run(node, "POST", f"/v1/vms/{vm}/snapshots", {})
     visit(page, f"machines/{vm}/disks")
-    expect(page.locator("#detail")).to_contain_text("While the VM has snapshots")
+    expect(page.locator("#detail")).to_contain_text("The VM has snapshots")
     expect(button(page, "Add disk…")).to_be_enabled()
     button(page, "Enlarge… Disk 0").click()
     page.fill("#f-size_gb", "3")

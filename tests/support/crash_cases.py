@@ -264,7 +264,7 @@ CRASH_CASES = (
     ),
     CrashCase(
         "revert",
-        "agent/snapshots.revert agent/domains.define",
+        "agent/snapshots.revert agent/snapshot.revert-disk:after agent/domains.define",
         request_action("POST", "/v1/vms/{prepared}/snapshots/one/revert", {}),
         create_vm_with_snapshot,
         expect("old", "one"),

@@ -34,6 +34,9 @@ from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, R
 from girginosvm.features.replication_network.commands import ReportReplicationAddress
 from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.reserve.commands import SetReserve
+from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot
+from girginosvm.features.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
+from girginosvm.features.storage.commands import ReportDisk
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ReportVm
 from girginosvm.features.vm.tasks import ReportTask
@@ -76,6 +79,7 @@ def record_replicas(log: LogRecorder, vm: str, fast: str) -> None:
     _lose_own_copy(log, vm)
     _change_network(log, vm)
     _change_disks(log, vm)
+    _take_snapshot(log, vm)
     log.run(UnprepareVm(vm=vm))
     log.run(CompleteMigration(vm=vm, node=NODE, generation=_generation(log, vm)))
     _confirm(log, vm, NODE)
@@ -181,6 +185,22 @@ def _change_disks(log: LogRecorder, vm: str) -> None:
     begin(DetachDisk(vm=vm, number=number, purge=True))
     log.expect_refusal("replica-leftover", AddDisk(vm=vm, size_gb=1))
     report(*on_both("release", "released", "drop", "delete"))
+
+
+def _take_snapshot(log: LogRecorder, vm: str) -> None:
+    """Both nodes make a snapshot, and delete it again."""
+    log.run(CreateSnapshot(vm=vm, name="both"), actor=ADA)
+    (task,) = log.engine.rows("SELECT created_index, task ->> 'id' AS snapshot FROM vm_task WHERE vm = ?", vm)
+    log.run(AskStandbyForSnapshot(vm=vm, node=NODE, task=task["created_index"], snapshot=task["snapshot"]))
+    request = log.engine.rows("SELECT created_index FROM snapshot_standby")[0]["created_index"]
+    assert log.run(ReportStandbySnapshot(vm=vm, node=OTHER, request=request, is_taken=True), node=OTHER)["accepted"]
+    result = {"consistency": "frozen", "allocated_bytes": 0, "disk0_bytes": 1, "is_on_standby": 1}
+    log.run(ReportTask(vm=vm, node=NODE, task=task["created_index"], result=result))
+    log.run(DeleteSnapshot(vm=vm, snapshot="both"), actor=ADA)
+    (task,) = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)
+    log.run(ReportTask(vm=vm, node=NODE, task=task["created_index"], result={}))
+    for disk in log.engine.rows("SELECT id, node FROM disk_kept WHERE path GLOB '*-snap*' ORDER BY id"):
+        log.run(ReportDisk(disk=disk["id"], node=disk["node"]), node=disk["node"])
 
 
 def _lose_own_copy(log: LogRecorder, vm: str) -> None:

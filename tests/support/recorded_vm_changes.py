@@ -16,7 +16,6 @@ from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.image.commands import RecordImage, RemoveImage
-from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
@@ -114,7 +113,6 @@ def _record_repairs(log: LogRecorder, vm: str) -> None:
 def _record_snapshots(log: LogRecorder, vm: str) -> None:
     _do(log, CreateSnapshot(vm=vm, name="one", memory=True))
     log.expect_refusal("snapshot-exists", CreateSnapshot(vm=vm, name="one"))
-    log.expect_refusal("vm-has-snapshots", MigrateVm(vm=vm, pool=log.id("pool", "fast")))
     _do(log, RevertSnapshot(vm=vm, snapshot="one"))
     _do(log, CloneVm(vm=vm, name="copy", snapshot="one"))
     _do(log, AddDisk(vm=vm, size_gb=1))

@@ -445,6 +445,7 @@ export default {
   "title.site-in-use": "Tesiste kabinetler var",
   "title.site-missing": "Böyle bir tesis yok",
   "title.snapshot-exists": "Bu adda bir anlık görüntü zaten var",
+  "title.snapshot-elsewhere": "Anlık görüntü sanal makinenin düğümünde değil",
   "title.snapshot-lost": "Anlık görüntünün verileri kayıp",
   "title.snapshot-missing": "Anlık görüntü bulunamadı",
   "title.snapshot-unreadable": "Alınan anlık görüntü okunamıyor",

@@ -122,7 +122,7 @@ class FakeSnapshots:
         self._domains.kill(spec.vm)
         for path, content in snapshot.items():
             self._write(path, content or "")
-            failpoint("snapshot.disk-reverted")
+            failpoint("snapshot.revert-disk:after")
         if spec.memory_path:
             guest = msgspec.convert(self._state.section("saved_processors").get(spec.id), GuestProcessor | None)
             require_runnable(self._state, guest)

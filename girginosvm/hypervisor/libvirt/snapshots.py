@@ -101,7 +101,7 @@ class LibvirtSnapshots:
             else:
                 await qemu_img.change_disk("snapshot", "-a", spec.id, *qemu_img.qcow2_options(disk.path))
                 await grow_file(disk, spec.sizes.get(disk.path, 0))  # the snapshot has brought back its own size
-            failpoint("snapshot.disk-reverted")
+            failpoint("snapshot.revert-disk:after")
         if spec.memory_path:
             await self._connection.call_separately(
                 f"loading the memory of {spec.vm}",

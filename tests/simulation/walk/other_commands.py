@@ -10,6 +10,7 @@ SENT_BY_NODES = {
     *("ReportFirewalls", "ReportAnnouncement"),
     *("ReportTargetReady", "CompleteMigration", "EndMigration", "ReportLeftover", "MoveVmAway", "BringVmBack"),
     "ReportKeptCopy",
+    *("AskStandbyForSnapshot", "ReportStandbySnapshot"),
     *("ReportReplica", "ReportReplicaRemoved", "ReportProtected", "ReportUnprotected", "DecideFailover"),
     "ReportNetworkOpen",
 }

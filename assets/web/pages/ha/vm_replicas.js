@@ -69,7 +69,6 @@ function actionButtons(vm, row) {
   const canAttach = state === "failed" && row.copies.some(isDetached);
   if (vm.ours === false || migrationOf(vm)) return [];
   const replicateButton = button(t("replicate"), "ha.prepare", () => replicate(vm));
-  if (replicateButton && !row && vm.snapshots) replicateButton.disabled = true; // the tab says why
   return [
     target && button(t("takeover", { node: target }), "ha.promote", () => takeOver(vm, row), takeoverStyle),
     state === "differing" && button(t("discard"), "ha.recover", () => chooseCopy(vm, row), "primary"),

@@ -42,6 +42,7 @@ const diskButton = (disk, key, run) =>
 const diskButtons = (disk) =>
   disk.state === "deleting"
     ? stateMark("destroying", t(disk.problem ? "disk.waits" : "disk.deleting"))
+    : disk.state === "snapshot" ? h("span", { class: "tag" }, t("disk.snapshot"))
     : h("span", { class: "btns" }, diskButton(disk, "disk.delete", deleteDisk), diskButton(disk, "forget", forgetDisk));
 
 const acceptButton = (pool, node) =>

@@ -1,5 +1,4 @@
 // Dialogs for the system in a VM: SSH keys, password, user-data and a new installation.
-import { toast } from "../../components/toast.js";
 import { get } from "../../http.js";
 import { t } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
@@ -27,7 +26,6 @@ export const editUserData = (vm) =>
 
 /** A VM that cannot be rebuilt gets the reason, before its user has filled in the dialog. */
 export function rebuildVm(vm) {
-  if (vm.snapshots) return toast(t("blocked.rebuild.snapshots", { name: vm.name }), "attn");
   const images = [...rowsOf("images").values()].filter((image) => !image.iso && image.state === "ready");
   const names = images.map((image) => image.name).sort();
   const image = { choices: [["", t("rebuild.same-image")], ...names.map((name) => [name, name])] };

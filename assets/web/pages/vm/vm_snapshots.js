@@ -29,6 +29,10 @@ function snapshotLine(currentVm, snapshot) {
   const button = (key, permission, open) => changeButton(t(key), permission, () => open(currentVm()), snapshot.name);
   const facts = [t(`consistency.${snapshot.consistency}`)];
   if (snapshot.reserved_bytes) facts.push(t("snapshot.reserved", { size: bytes(snapshot.reserved_bytes) }));
+  const { nodes } = snapshot;
+  const isHere = nodes.includes(currentVm().node);
+  if (nodes.length) facts.push(t("snapshot.nodes", { nodes: nodes.join(", ") }));
+  const absence = nodes.length ? t("snapshot.elsewhere", { node: nodes[0] }) : t("snapshot.nowhere");
   return h(
     "li",
     {},
@@ -38,6 +42,7 @@ function snapshotLine(currentVm, snapshot) {
       h("b", { class: "strong" }, snapshot.name),
       snapshot.scheduled && [" ", h("span", { class: "tag" }, t("snapshot.scheduled"))],
       h("p", { class: "muted" }, time(snapshot.created_at), ` · ${facts.join(" · ")}`),
+      !isHere && h("p", { class: "secondary" }, absence),
       snapshot.note && h("p", { class: "secondary" }, snapshot.note),
     ),
     h(

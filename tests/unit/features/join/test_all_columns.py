@@ -7,6 +7,7 @@ from contextlib import closing
 from girginosvm.core.holdings import BY_COMMAND, Copy
 from girginosvm.features.firewall.commands import SetFirewall
 from girginosvm.features.guest.cloud_init import SetUserData
+from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk
@@ -33,6 +34,7 @@ TABLES_LEFT_OUT = {
     "backup policies stay in the archive": {"backup_attempt"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},
     "customers and their usage stay in the old cluster": {"vm_owner", "traffic"},
+    "the snapshot is made again, without a standby node": {"snapshot_standby"},
     "alerts stay in the old cluster": {"vm_crash"},
     "the count of resets begins again": {"guest_reset"},
     "a scan of the destination finds its backups again": {"vm_backup", "backup_run", "restore_test_status"},
@@ -95,6 +97,9 @@ def create_vm_with_everything(engine: Engine) -> str:
     settle(consistency="crash", allocated_bytes=3, disk1_bytes=1)
     engine.run(AddDisk(vm=vm, size_gb=1))
     settle()
+    engine.run(RebuildVm(vm=vm, confirm=True))
+    settle()
+    engine.run(SetUserData(vm=vm, user_data="last"))
     engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2))
     engine.run(SetReverseName(vm=vm, name="web.example.com"))
     engine.run(SetFirewall(vm=vm, default_in="drop"))

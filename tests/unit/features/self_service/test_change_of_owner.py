@@ -121,8 +121,9 @@ async def test_name_of_a_hidden_snapshot_is_free(hosting: Hosting) -> None:
     assert (await hosting.ada.send("POST", "/v1/vms/gift/snapshots", {"name": "old", "note": "mine"})).status == 202
     hosting.finish_task(vm, consistency="crash", allocated_bytes=0)
     assert [each["note"] for each in (await hosting.get("/v1/vms/gift/snapshots"))["items"]] == ["mine"]
-    assert (await hosting.ada.send("POST", "/v1/vms/gift/rebuild", {"confirm": True})).code == "vm-has-snapshots"
     assert len(hosting.engine.rows("SELECT 1 FROM snapshot WHERE vm = ?", vm)) == 2
+    await rebuild(hosting, vm)
+    assert hosting.engine.rows("SELECT note FROM snapshot WHERE vm = ?", vm) == [{"note": "mine"}]
 
 
 async def test_hidden_snapshots_go_with_the_disk_in_a_rebuild(hosting: Hosting) -> None:

@@ -96,7 +96,6 @@ REFUSED = {
     "POST /v1/auth/totp/disable": "second-factor-missing",
     "POST /v1/users/{user}/invitation": "invitation-own",
     "DELETE /v1/users/{user}": "last-owner",
-    "POST /v1/vms/{vm}/rebuild": "vm-has-snapshots",
     "POST /v1/vms/{vm}/grow-disk": "body-invalid",
     "DELETE /v1/vms/{vm}/vpcs/{vpc}": "body-invalid",
 }

@@ -122,19 +122,14 @@ def test_disk_of_vm_with_snapshot_is_enlarged(page: Page, node: Node) -> None:
 
 def test_refusal_in_a_dialog_links_to_the_snapshots(page: Page, node: Node) -> None:
     vm = create_vm(node, "snapped")
-    run(node, "POST", f"/v1/vms/{vm}/snapshots", {})
-    node.call("POST", "/v1/pools", {"name": "vg", "volume_group": "vg0"})
-    visit(page, f"machines/{vm}/disks")
-    button(page, "Add disk…").click()
-    page.fill("#f-size_gb", "3")
-    page.select_option("#f-pool", "vg")
+    run(node, "POST", f"/v1/vms/{vm}/snapshots", {"name": "one"})
+    visit(page, f"machines/{vm}/snapshots")
+    button(page, "Create snapshot…").click()
+    page.fill("#f-name", "one")
     page.locator("dialog [type=submit]").click()
-    expect(page.locator("dialog .form-error:visible p")).to_have_text(
-        ["VM snapped cannot have a disk added on LVM while it has snapshots.", "delete each of them first: Snapshots"]
-    )
+    expect(page.locator("dialog")).to_contain_text("VM snapped already has a snapshot named one")
     page.locator("dialog").get_by_role("link", name="Snapshots").click()
-    expect(button(page, "Create snapshot…")).to_be_visible()
-    node.call("DELETE", "/v1/pools/vg")
+    expect(page.locator("dialog:visible")).to_have_count(0)
 
 
 def test_fields_state_their_own_rule(page: Page, turkish_page: Page, busy_vm: str) -> None:

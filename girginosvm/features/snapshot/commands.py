@@ -201,7 +201,11 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     name = name or rfc3339(tx.log_time_ms)[:19].replace(":", "-").replace("T", "_")
     existing = service.snapshots_of(tx, vm.id)
     if any(row.name == name for row in existing):
-        raise Conflict("snapshot-exists", phrase("VM {vm} already has a snapshot named {name}", vm=vm.name, name=name))
+        raise Conflict(
+            "snapshot-exists",
+            phrase("VM {vm} already has a snapshot named {name}", vm=vm.name, name=name),
+            hint=f"girginosvm vm snapshot list {vm.name}",
+        )
     if len(existing) >= MAX_SNAPSHOTS:
         raise Conflict(
             "vm-has-snapshots",

@@ -15,6 +15,7 @@ from girginosvm.features.customer.vm_external_ids import require_free_external_i
 from girginosvm.features.disk_change.service import require_reachable_standby
 from girginosvm.features.hardware import legacy
 from girginosvm.features.hardware.group_change import change_group
+from girginosvm.features.hardware.growth import predict_growth
 from girginosvm.features.hardware.plan_change import limits_of_provider, rebook
 from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.features.image import service as images
@@ -69,6 +70,13 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
         return True
 
 
+class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
+    """Also adds vCPUs and memory. The VM has its new size already, so after a failure that waits for a restart."""
+
+    kind = "vm.grow"
+    operation_kind = ApplyOptions.kind
+
+
 @action(
     "POST /v1/vms/{vm}/settings",
     cli="vm set",
@@ -86,9 +94,10 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
     ),
 )
 class ChangeVm(Command, frozen=True, kw_only=True):
-    """What you leave out stays. A running guest gets other vCPUs, memory and firmware, a CPU model, a machine type, a
-    boot order and its first ISO image with `vm reboot`, or at its next start; everything else at once. For dedicated
-    cores, Secure Boot and the TPM the VM has to be off."""
+    """What you leave out stays. A running guest grows at once, to at most four times the vCPUs and the memory that
+    it was started with. It gets any other size, firmware, a CPU model, a machine type, a boot order and its first ISO
+    image with `vm reboot`, or at its next start; everything else at once. For dedicated cores, Secure Boot and the TPM
+    the VM has to be off."""
 
     vm: VmRef
     name: Annotated[Name | None, field("New name.")] = None
@@ -176,13 +185,18 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         is_resized = any(getattr(row, name) != value for name, value in size.items())
         has_new_processor = self._set_processor(tx, row)
         is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
+        names_size = self.vcpu or self.memory_mb or plan
+        growth = predict_growth(tx, row, VmSize(size["vcpu"], size["memory_bytes"])) if names_size else None
+        needed_restart = growth.needs_restart if growth else needed_restart
         needs_restart = tasks.has_guest(tx, self.vm) and (
-            is_resized
+            (size["firmware"] != row.firmware if growth else is_resized)
             or has_new_processor
             or (bool(options.iso), options.boots_iso) not in ((bool(before.iso), before.boots_iso), (False, False))
         )
         if (stored := msgspec.structs.replace(options, **_live_part(before))) != before:
             store_options(tx, self.vm, stored)
+        if growth and growth.adds_hardware:
+            return VmChanged(self.vm, needs_restart or needed_restart, _grow(tx, row, size, options))
         operation = ""
         if options == stored or is_resized or is_redefined or has_new_processor:
             operation = _redefine(tx, row, size)
@@ -260,8 +274,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         labels = {"name": self.name, "tags": tags, "notes": self.notes, "external_id": self.external_id}
         labels["project"] = None if project == row.project else project
         rows.update_vm(tx, self.vm, **{name: value for name, value in labels.items() if value is not None})
-        if self.anti_affinity is not None or self.anti_affinity_soft is not None:
-            change_group(tx, get_vm(tx, self.vm), self.anti_affinity, is_soft=self.anti_affinity_soft)
+        if self.anti_affinity is not None or self.anti_affinity_soft is not None or project != row.project:
+            change_group(tx, row, project, self.anti_affinity, is_soft=self.anti_affinity_soft)
         if self.delete_protection is not None:
             rows.set_delete_protection(tx, self.vm, is_on=self.delete_protection)
 
@@ -298,6 +312,15 @@ def _redefine(tx: Tx, row: Vm, size: dict[str, Any]) -> str:
     may_run = tasks.has_guest(tx, row.id) or (was_created and power == "on")
     book_guest(tx, get_vm(tx, row.id), booked if may_run else VmSize())
     return operation
+
+
+def _grow(tx: Tx, row: Vm, size: dict[str, Any], options: VmOptions) -> str:
+    """Give a VM its size, and return the operation of the task that enlarges its guest."""
+    booked = booked_size(tx, row)
+    rows.next_generation(tx, row.id, **size)
+    resized = get_vm(tx, row.id)
+    book_guest(tx, resized, booked)
+    return tasks.start_task(tx, resized, GrowGuest(options=options)).operation
 
 
 @since(level=3, before=legacy.request_iso_on_standby)

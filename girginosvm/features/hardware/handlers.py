@@ -13,7 +13,7 @@ from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.disk_change.handlers import wait_for_image_on_standby
-from girginosvm.features.hardware.commands import ApplyOptions
+from girginosvm.features.hardware.commands import ApplyOptions, GrowGuest
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
@@ -41,6 +41,13 @@ async def _apply_options(work: TaskContext, task: ApplyOptions) -> None:
         await wait_for_image_on_standby(work, task.options.iso)
     work.commit()
     await _update(work, replace(work.vm, options=task.options))
+
+
+async def _grow_guest(work: TaskContext, task: GrowGuest) -> None:
+    if task.options != work.vm.options:
+        await _apply_options(work, task)
+    work.commit()
+    await work.node.host.devices.grow_guest(work.steps.domain_spec(work.vm))
 
 
 async def _restore_options(work: TaskContext, task: ApplyOptions) -> None:
@@ -115,6 +122,7 @@ async def _detach_interface(work: TaskContext, task: DetachInterfaceTask) -> Non
 
 HANDLERS: Final[dict[type, object]] = {
     ApplyOptions: TaskHandler(_apply_options, undo=_restore_options),
+    GrowGuest: TaskHandler(_grow_guest, undo=_restore_options),
     AttachDiskTask: TaskHandler(_attach_disk, has_taken_effect=_has_disk, undo=_remove_new_disk),
     GrowDiskTask: TaskHandler(_grow_disk, has_taken_effect=_has_grown),
     DetachDiskTask: TaskHandler(_detach_disk),

@@ -14,6 +14,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
+from girginosvm.hypervisor.growth.hotplug import grow_guest
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.definition_settings import read_definition
 from girginosvm.hypervisor.libvirt.domain_xml import disk_limits, domain_xml, network_limit, set_disk_path, source_path
@@ -23,6 +24,7 @@ from girginosvm.hypervisor.storage.directory_pool import disk_size
 
 _LIVE: Final = libvirt.VIR_DOMAIN_AFFECT_LIVE
 _RELEASE_TIMEOUT_S: Final = 60.0  # Linux waits 5 s before it releases a device
+_GROWTH_TIMEOUT_S: Final = 120.0
 _POLL_S: Final = 0.25
 
 
@@ -58,6 +60,14 @@ class LibvirtDevices:
         if not await self._connection.call(f"enlarging {disk.path}", grow_in_use):
             await grow_file(disk, size_bytes)
 
+    async def grow_guest(self, spec: DomainSpec) -> None:
+        """See ``Devices``."""
+        await self._connection.call_separately(
+            f"enlarging {spec.domain_name}",
+            lambda connection: grow_guest(connection, spec),
+            timeout_s=_GROWTH_TIMEOUT_S,
+        )
+
     async def read_definition(self, vm: str) -> Definition:
         """See ``Devices``."""
 
@@ -92,7 +102,7 @@ def _avoid_cpus(connection: Any, vm: str, cpus: frozenset[int]) -> None:
         return
     allowed = tuple(is_online and cpu not in cpus for cpu, is_online in enumerate(connection.getCPUMap()[1]))
     if tuple(domain.emulatorPinInfo(_LIVE)) != allowed:
-        for vcpu in range(int(root.findtext("vcpu", "0"))):
+        for vcpu in range(int(root.findtext("vcpu", "0"))):  # also empty sockets, for vCPUs that are added later
             domain.pinVcpuFlags(vcpu, allowed, _LIVE)
         domain.pinEmulator(allowed, _LIVE)
 

@@ -26,6 +26,7 @@ from girginosvm.core.host.host_types import (
     ObservedNic,
     PowerState,
 )
+from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, set_host_tuning
 
@@ -33,7 +34,6 @@ METADATA_URI: Final = "urn:girginosvm:machine:1"
 METADATA_KEY: Final = "girginosvm"
 _TAG: Final = f"{{{METADATA_URI}}}machine"
 AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
-_UNITS: Final = {"b": 1, "bytes": 1, "KiB": 1 << 10, "k": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
 _DOMAIN_TYPES: Final = {Acceleration.KVM: "kvm", Acceleration.TCG: "qemu"}
 _SPARE_PORTS: Final = 4  # for devices that are added while the VM runs; each one makes the boot longer
 _FIXED_DEVICES: Final = 4  # USB, the channel of the guest agent, balloon, random numbers
@@ -148,6 +148,8 @@ def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int
     if spec.tuning is not None:
         add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes)
         set_host_tuning(root, spec.tuning)
+    elif spec.headroom is not None:
+        add_headroom(root, spec.headroom)
     ET.indent(root)
     return ET.tostring(root, encoding="unicode") + "\n"
 
@@ -309,8 +311,8 @@ def parse_domain(
         reboot_count=metadata.reboots,
         power=power,
         reason=reason,
-        vcpu=int(root.findtext("vcpu", "0")),
-        memory_bytes=_parse_bytes(root.find("memory")),
+        vcpu=parse_vcpu(root),
+        memory_bytes=parse_memory(root),
         acceleration={domain_type: acceleration for acceleration, domain_type in _DOMAIN_TYPES.items()}.get(kind),
         firmware=_parse_firmware(root.find("os")),
         disks=tuple(_parse_disk(disk) for disk in root.iterfind("devices/disk")),
@@ -335,12 +337,6 @@ def sockets_and_logs(text: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     screen = [listen.get("socket") for listen in devices.iterfind("graphics/listen[@type='socket']")]
     logs = [log.get("file") for log in devices.iterfind("serial/log")]
     return tuple(path for path in (*serial, *screen) if path), tuple(path for path in logs if path)
-
-
-def _parse_bytes(element: ET.Element | None) -> int:
-    if element is None or element.text is None:
-        return 0
-    return int(element.text) * _UNITS.get(element.get("unit", "KiB"), 1 << 10)
 
 
 def _parse_firmware(start: ET.Element | None) -> Firmware:

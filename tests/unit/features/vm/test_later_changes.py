@@ -50,6 +50,15 @@ def test_vm_that_shares_its_node_cannot_become_strict(engine, vm):
         engine.run(ChangeVm(vm=vm, anti_affinity_soft=False))
 
 
+def test_vm_does_not_move_to_a_project_whose_group_has_its_node(engine, vm):
+    create_vm(engine, "other", node=NODE, anti_affinity="lb", project="shop")
+    engine.run(ChangeVm(vm=vm, anti_affinity="lb"))
+    for same_group in (None, "lb"):
+        with pytest.raises(Conflict, match="already has other"):
+            engine.run(ChangeVm(vm=vm, project="shop", anti_affinity=same_group))
+    engine.run(ChangeVm(vm=vm, project="shop", anti_affinity=""))
+
+
 def test_vm_gets_changed_plan_only_when_it_is_given_again(engine, vm):
     engine.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=1))
     assert engine.run(ChangePlan(plan="small", memory_mb=2048))["vcpu"] == 1

@@ -1,0 +1,1 @@
+"""Adds vCPUs and memory to running guests."""

@@ -67,7 +67,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     name: str
     domain: str = ""
-    memory_bytes: int
+    memory_bytes: int  # with its overcommit
     reserve_bytes: int = 0
     provisioned_bytes: int = 0
     idle_huge_bytes: int = 0

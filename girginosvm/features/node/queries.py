@@ -13,6 +13,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.node import records
+from girginosvm.features.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.node.processors import host_level, host_processor, level_name
 from girginosvm.features.node.reserved_memory import RESERVED_SQL
 from girginosvm.features.node.responses import Cordon, Health, Node, Nodes
@@ -24,6 +25,8 @@ from girginosvm.state.reader import Reader
 _SQL: Final = f"""
 SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_bytes, ifnull(load.vcpus, 0) AS vcpus,
   ifnull((SELECT bytes FROM ({RESERVED_SQL}) kept WHERE kept.node = node.id), 0) AS failover_bytes,
+  {overcommit_sql("node")} AS overcommit_bytes,
+  ifnull((SELECT percent FROM node_overcommit WHERE node = node.id), 100) AS overcommit_percent,
   ifnull((SELECT address FROM replication_address WHERE node = node.id), '') AS replication_address,
   ifnull(node_domain.domain, '') AS domain, ifnull(said.release, '') AS release, ifnull(said.level, 0) AS level, CASE
     WHEN {UNRESPONSIVE_SQL} OR node.id IN (SELECT value FROM json_each(?)) THEN 'silent'
@@ -62,6 +65,8 @@ class _ListedNode(records.Node, frozen=True, kw_only=True):
     vcpus: int
     used_bytes: int
     failover_bytes: int
+    overcommit_bytes: int
+    overcommit_percent: int
     release: str
     level: int
 
@@ -95,6 +100,8 @@ def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcesso
         memory_used_mb=row.used_bytes // MIB,
         memory_reserve_mb=row.reserve_bytes // MIB,
         memory_failover_mb=row.failover_bytes // MIB,
+        memory_overcommit_mb=row.overcommit_bytes // MIB,
+        overcommit_percent=row.overcommit_percent,
         vcpus=row.vcpus,
         vms=row.vms,
         kernel=row.kernel,

@@ -23,7 +23,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     ``seen_at``: the last report; nodes report after a change, and once a minute in a cluster with several nodes.
     ``level``: the highest feature level that its ``release`` supports; 0 before its first report.
     ``cpu_level``: x86-64-v1 to x86-64-v4, for guests with the host's processor. ``memory_reserve_mb`` is kept for the
-    host, and ``memory_failover_mb`` for the VMs that it would take over."""
+    host, and ``memory_failover_mb`` for the VMs that it would take over. VMs can get ``memory_overcommit_mb`` more
+    than the node has, which follows from ``overcommit_percent``."""
 
     id: str
     name: str
@@ -39,6 +40,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     memory_used_mb: int
     memory_reserve_mb: int
     memory_failover_mb: int = 0
+    memory_overcommit_mb: int = 0
+    overcommit_percent: int = 100
     vcpus: int
     vms: int
     kernel: str

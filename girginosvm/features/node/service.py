@@ -21,6 +21,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.capabilities import idle_huge_bytes
 from girginosvm.features.node.messages import PlacementMessage
+from girginosvm.features.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.node.placement import (
     REPORT_TIMEOUT_MS,
     Candidate,
@@ -324,7 +325,8 @@ def _candidates(
     unschedulable = unschedulable_nodes(db)
     rows = db.load(
         _NodeWithLoad,
-        "SELECT id, name, node.memory_bytes, reserve_bytes, firmwares, reported_at_ms, "
+        f"SELECT id, name, node.memory_bytes + {overcommit_sql('node')} AS memory_bytes, "
+        "reserve_bytes, firmwares, reported_at_ms, "
         "ifnull(load.memory_bytes, 0) AS booked_bytes, ifnull(node_domain.domain, '') AS domain, "
         "since_ms AS unreachable_since_ms FROM node "
         "LEFT JOIN node_load load ON load.node = node.id LEFT JOIN node_domain ON node_domain.node = node.id "

@@ -17,6 +17,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
+from girginosvm.features.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.node.reserved_memory import RESERVE_HINT, reserved_bytes
 from girginosvm.features.reserve.schema import RESERVES_SQL, SHARES_SQL
 from girginosvm.state.records import Database
@@ -25,7 +26,7 @@ from girginosvm.state.tx import Tx
 Scope = Literal["node", "domain", "none"]
 SCOPE_HELP: Final = "Keep memory free for the failure of any one node, of any one failure domain, or for none."
 UNUSED_SQL: Final = f"""SELECT id AS node, node.memory_bytes - reserve_bytes - ifnull(load.memory_bytes, 0)
-    - ifnull(idle.bytes, 0) AS bytes
+    - ifnull(idle.bytes, 0) + {overcommit_sql("node")} AS bytes
   FROM node LEFT JOIN node_load load ON load.node = id LEFT JOIN ({IDLE_HUGE_PAGES}) idle ON idle.node = id"""
 
 

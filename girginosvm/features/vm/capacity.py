@@ -7,6 +7,7 @@ from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.capabilities import idle_huge_bytes
+from girginosvm.features.node.overcommitted_memory import overcommit_bytes
 from girginosvm.features.node.reserved_memory import RESERVE_HINT, reserved_bytes
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import VmSize
@@ -56,7 +57,7 @@ def require_capacity(tx: Tx, vm: Vm, *, memory_bytes: int, firmware: str) -> Non
     node = nodes.get_node(tx, vm.node)
     load = tx.one("SELECT memory_bytes FROM node_load WHERE node = ?", (vm.node,)) or {"memory_bytes": 0}
     taken_bytes = node.reserve_bytes + load["memory_bytes"] + idle_huge_bytes(tx).get(vm.node, 0)
-    free_bytes = max(0, node.memory_bytes - taken_bytes)
+    free_bytes = max(0, node.memory_bytes + overcommit_bytes(tx, vm.node) - taken_bytes)
     if memory_bytes > free_bytes:
         detail = phrase(
             "node {node} has {free_bytes} of free memory, not {memory_bytes}",

@@ -19,6 +19,7 @@ import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { roleOf, unreachableText } from "../cluster/cluster.js";
 import { nodeDiskHealth } from "../storage/disk_health.js";
 import { isEvacuated, nodeActions } from "./node_actions.js";
+import { overcommitText } from "./overcommit.js";
 import { loadProcessor, processorSection } from "./processors.js";
 
 const MAX_VM_LINES = 40;
@@ -344,6 +345,7 @@ function factsSection(node) {
       { class: "facts pad" },
       fact(t("fact.rack"), rackLink(node)),
       fact(t("fact.domain"), node.domain || h("span", { class: "muted" }, t("domain.none"))),
+      fact(t("fact.overcommit"), overcommitText(node)),
       fact(t("col.address"), (node.addresses ?? []).join(", ")),
       node.replication_address && fact(t("fact.replication-address"), node.replication_address),
       fact(t("fact.hostname"), node.hostname),

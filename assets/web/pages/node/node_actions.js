@@ -12,6 +12,7 @@ import { go, to } from "../../router.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 import { demoteCenter, promoteCenter, removeMember } from "../cluster/member_actions.js";
 import { evacuationPlan } from "./evacuation_plan.js";
+import { overcommitMemory } from "./overcommit.js";
 
 const MAX_NAMES = 5;
 
@@ -255,6 +256,7 @@ export function nodeActions(node) {
       member &&
       !isSingleNode() && { text: t("lead"), icon: "cluster", action: () => setLeaderPreference(node) },
     isAllowed("node.locate") && { text: t("locate"), icon: "nodes", action: () => setFailureDomain(node) },
+    isAllowed("overcommit.set") && { text: t("overcommit"), icon: "settings", action: () => overcommitMemory(node) },
     ...(member ? centerActions(member, center) : []),
   ].filter(Boolean);
 }

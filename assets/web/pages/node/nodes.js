@@ -1,5 +1,6 @@
 // The list of nodes.
 import { memberOf, watchCluster } from "../../cluster_state.js";
+import { memoryLimit } from "../../components/capacity.js";
 import { withDocumentation } from "../../components/documentation_link.js";
 import { emptyState } from "../../components/empty_state.js";
 import { column, fullWidthList, nameColumn } from "../../components/lists/resource_page.js";
@@ -45,7 +46,7 @@ export const nodesPage = () =>
         column(
           "memory_mb",
           "col.provisioned",
-          (node) => t("of", { used: mebibytes(node.memory_used_mb), all: mebibytes(node.memory_mb) }),
+          (node) => t("of", { used: mebibytes(node.memory_used_mb), all: mebibytes(memoryLimit(node)) }),
           { class: "num k-b", value: (node) => node.memory_used_mb },
         ),
         column("in_use", "col.in-use", inUseText, { class: "num", value: (node) => memoryInUse([node]) ?? -1 }),

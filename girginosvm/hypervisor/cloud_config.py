@@ -248,6 +248,11 @@ def settings_for_keys(config: dict[str, Any], keys: tuple[str, ...]) -> dict[str
         return {}
 
 
+def sets_passwords(config: dict[str, Any]) -> bool:
+    """Whether ``config`` has settings that cloud-init would ignore or change beside a password for root."""
+    return bool(config.get("password") or config.get("chpasswd"))
+
+
 def has_default_user(config: dict[str, Any]) -> bool:
     """Whether cloud-init creates the image's default user."""
     users = _list_users(config.get("users", "default"))

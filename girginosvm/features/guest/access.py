@@ -8,6 +8,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.root_password.service import forget_password
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.service import OperationStarted
@@ -87,6 +88,8 @@ class SetPasswordTask(tasks.Task, frozen=True, kw_only=True):
     password: str
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        if self.user == "root":
+            forget_password(tx, vm.id)
         tx.event("vm.password-set", "vm", vm.id, event_text("vm.password-set", name=vm.name, user=self.user))
         return False
 

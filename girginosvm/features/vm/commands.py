@@ -19,6 +19,7 @@ from girginosvm.features.node.placement_types import PlacementResult
 from girginosvm.features.operation import service as operations
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
+from girginosvm.features.root_password.service import store_password
 from girginosvm.features.storage import expiry
 from girginosvm.features.storage import service as storage
 from girginosvm.features.vm.desired_state import tap_name
@@ -160,6 +161,16 @@ class CreateVm(Command, frozen=True, kw_only=True):
             form={"group": "guest"},
         ),
     ] = ()
+    password: Annotated[  # the preflight check replaces it by its hash
+        str,
+        field(
+            "Password of root, for the console. Whether SSH accepts it is up to the guest.",
+            max_length=256,
+            secret="seal",
+            since=3,
+            form={"group": "guest", "hint": "root-password"},
+        ),
+    ] = ""
     user_data: Annotated[
         str,
         field(
@@ -263,6 +274,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
         if hardware.options != VmOptions():
             store_options(tx, vm, hardware.options)
         processors.store_settings(tx, vm, hardware.processor)
+        store_password(tx, vm, self.password)
         pinnings.book(tx, vm, node, hardware.demand)
         tx.insert("vm_nic", vm=vm, n=0, network=self.network, mac=nic.mac, address=nic.address, tap=tap_name(vm, 0))
         firewalls.apply_preset_to_new_vm(tx, vm, self.firewall, self.network)

@@ -8,7 +8,7 @@ import {
   readOnlyReason,
   unreachableSince,
 } from "./cluster_state.js";
-import { usageLevel } from "./components/capacity.js";
+import { memoryLimit, usageLevel } from "./components/capacity.js";
 import { isBatch, operationTitle } from "./components/frame/operations_drawer.js";
 import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
@@ -93,7 +93,7 @@ function poolItem(pool) {
 }
 
 function nodeItem(node) {
-  const free = node.memory_mb - (node.memory_reserve_mb ?? 0) - node.memory_used_mb;
+  const free = memoryLimit(node) - (node.memory_reserve_mb ?? 0) - node.memory_used_mb;
   if (free >= node.memory_mb * 0.05) return null;
   return {
     kind: "attn",

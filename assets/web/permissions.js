@@ -23,6 +23,7 @@ const ADMIN_ACTIONS = [
   "firewall.enforce",
   "firewall.expose",
   "pool.create",
+  "overcommit.set",
   "network.create",
   "arpguard.change",
   "installation.create",

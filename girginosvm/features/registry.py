@@ -40,6 +40,8 @@ FEATURES: Final = (
     "selftest",
     "uefi",
     "reserve",
+    "overcommit",
+    "root_password",
     "drill",
     "warm_standby",
     "failback",

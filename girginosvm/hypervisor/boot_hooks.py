@@ -51,6 +51,18 @@ if is_copy; then
     fi
 fi
 """
+# Debian and others leave vCPUs and memory offline that are added while they run, and the memory also after a reboot.
+_USE_ADDED_HARDWARE: Final = """\
+root=${instances%/var/lib/*}
+if [ -d "$root/run/udev" ] && mkdir -p "$root/run/udev/rules.d"; then
+    echo 'SUBSYSTEM=="cpu", ACTION=="add", ATTR{online}=="0", ATTR{online}="1"' \\
+        >"$root/run/udev/rules.d/80-girginosvm-cpus.rules"
+fi
+memory=$root/sys/devices/system/memory
+for file in $(grep -lsx offline "$memory/auto_online_blocks" "$memory"/memory*/state); do
+    echo online >"$file"
+done
+"""
 # A route is added only if it was missing at the first boot of the instance, right after cloud-init had written the
 # network settings. So the script does not undo what the guest's administrator has changed since.
 _ADD_ROUTE: Final = """\
@@ -90,8 +102,8 @@ def network_reset_hook(vm: str) -> str:
 
 
 def vendor_hook(spec: SeedSpec) -> str:
-    """Return the script that gives a clone a machine ID of its own, and adds routes that the guest lacks."""
-    script = _HEADER.format(vm=shlex.quote(spec.machine)) + _RENEW_MACHINE_ID
+    """Return the script that gives a clone its own machine ID, uses added hardware, and adds missing routes."""
+    script = _HEADER.format(vm=shlex.quote(spec.machine)) + _RENEW_MACHINE_ID + _USE_ADDED_HARDWARE
     if spec.routes:
         # The main routes come last: they can replace the route from which the gateway of another one is read.
         script += _ADD_ROUTE + "".join(map(_call, sorted(spec.routes, key=lambda route: not route.table)))

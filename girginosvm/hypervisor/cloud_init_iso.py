@@ -98,11 +98,14 @@ def _user_data(spec: SeedSpec) -> str:
     config: dict[str, object] = {"hostname": spec.hostname, "preserve_hostname": False}
     if spec.ssh_keys:
         config["ssh_authorized_keys"] = list(spec.ssh_keys)
+    if spec.password_hash:
+        root = {"name": "root", "password": spec.password_hash, "type": "hash"}
+        config["chpasswd"] = {"expire": False, "users": [root]}
     text = _normalize(spec.user_data)
     if not spec.network_only:
         if not text:
             return _cloud_config(config)
-        if text.startswith("#!") and not spec.ssh_keys:
+        if text.startswith("#!") and not spec.ssh_keys and not spec.password_hash:
             return text
     parts = _merged_parts(spec, text, config) if text else [MIMEText(_cloud_config(config), "cloud-config", "utf-8")]
     if spec.network_only:  # not in the vendor-data, which user-data can turn off
@@ -127,12 +130,14 @@ def _merged_parts(spec: SeedSpec, text: str, config: dict[str, object]) -> list[
     Our part comes second and says how it is merged: the user's settings win, and the SSH keys of both parts are used.
     By default cloud-init would replace the first part's keys."""
     from girginosvm.hypervisor import user_data
-    from girginosvm.hypervisor.cloud_config import settings_for_keys
+    from girginosvm.hypervisor.cloud_config import sets_passwords, settings_for_keys
 
+    settings = user_data.parse_config(text)
+    if sets_passwords(settings):  # the user-data of a rebuild
+        config = {name: value for name, value in config.items() if name != "chpasswd"}
     own = MIMEText(_cloud_config(config), "cloud-config", "utf-8")
     own["Merge-Type"] = "dict(no_replace,recurse_list)+list(append)+str()"
     parts = [user_data.to_mime_part(text), own]
-    settings = user_data.parse_config(text)
     replaced = settings_for_keys(settings, spec.ssh_keys)
     if not spec.ssh_keys:  # no user needs one; but keys written as one text are still replaced by a list
         replaced.pop("users", None)

@@ -36,6 +36,10 @@ class Devices(Protocol):
         grown. No disk is made smaller."""
         ...
 
+    async def grow_guest(self, spec: DomainSpec) -> None:
+        """Give a running VM the vCPUs and the memory of ``spec``, each only if its headroom allows that."""
+        ...
+
     async def read_definition(self, vm: str) -> Definition:
         """Return what a domain has at its next start. Raises HostError ``domain-missing``."""
         ...

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.lab
 
 GATEWAY = "10.78.0.1"  # the address from which the tests connect
 DNS = "10.78.0.53"
+PASSWORD = "gizli: şifre $1"
 # Contains another SSH key than ``--ssh-key``; both must work. One host key is generated instead of four, which saves
 # seconds without hardware acceleration.
 USER_DATA = """\
@@ -82,7 +83,7 @@ def guest(
     user_data = tmp_path_factory.mktemp("seed") / "user-data"
     user_data.write_text(USER_DATA.format(key=keys["user-data"][1]), encoding="utf-8")
     size = ("--memory", "1024", "--disk", "3")
-    login = ("--ssh-key", keys["option"][1], "--user-data", str(user_data))
+    login = ("--ssh-key", keys["option"][1], "--user-data", str(user_data), "--password", PASSWORD)
     node("vm", "create", "--name", "real", "--image", "debian", "--network", "lab", *size, *login)
     row = node.wait_state("real", "running")
     address = str(row["addresses"][0])
@@ -105,6 +106,18 @@ def wait_for_login(host: LabHost, key: Path, address: str) -> None:
     """Wait until SSH works. By then cloud-init has read the seed, and runs its last modules."""
     wait_until(lambda: host.answers_ping(address), 400, f"a ping from {address}")
     wait_until(lambda: ssh(host, key, address, "true").returncode == 0, 300, f"a login at {address}")
+
+
+def test_root_has_the_password_of_the_request(guest: Guest) -> None:
+    assert guest.run(f"echo '{PASSWORD}' | su -c whoami") == "root"
+
+
+@pytest.mark.soak
+def test_guest_uses_added_vcpu_and_memory_by_itself(guest: Guest) -> None:
+    memory_kib = "awk '/MemTotal/ {print $2}' /proc/meminfo"
+    expected = f"2\n{int(guest.run(memory_kib)) + 256 * 1024}"
+    guest.node("vm", "set", "real", "--vcpu", "2", "--memory", "1280")
+    wait_until(lambda: guest.run(f"nproc; {memory_kib}") == expected, 60, "the new size in the guest")
 
 
 def test_cloud_init_accepts_seed_without_warnings(guest: Guest) -> None:

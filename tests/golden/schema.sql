@@ -451,6 +451,7 @@ CREATE TABLE node_domain (node TEXT PRIMARY KEY, domain TEXT NOT NULL, from_plac
 CREATE TABLE node_load (
   node TEXT PRIMARY KEY, memory_bytes INTEGER NOT NULL, vcpus INTEGER NOT NULL, vms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE node_overcommit (node TEXT PRIMARY KEY, percent INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER device_node_renamed AFTER UPDATE OF name ON node_place BEGIN
   UPDATE device SET node = new.name WHERE node = old.name;
 END;
@@ -538,6 +539,7 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE pool_overcommit (pool TEXT PRIMARY KEY, percent INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE portal (
   one INTEGER PRIMARY KEY CHECK (one = 1), public_url TEXT NOT NULL, name TEXT NOT NULL, colour TEXT NOT NULL,
   support TEXT NOT NULL, trusted_proxies TEXT NOT NULL, logo TEXT NOT NULL
@@ -791,6 +793,7 @@ CREATE TABLE reverse_name (
   vm TEXT NOT NULL, address TEXT NOT NULL, created_index INTEGER NOT NULL, lease TEXT NOT NULL, name TEXT NOT NULL,
   PRIMARY KEY (vm, address)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE root_password (vm TEXT PRIMARY KEY, password_hash TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE schedule (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, what TEXT NOT NULL, cron TEXT NOT NULL,
   keep INTEGER NOT NULL, next_ms INTEGER NOT NULL, last_ms INTEGER NOT NULL, result TEXT NOT NULL,
@@ -1289,6 +1292,9 @@ CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
   DELETE FROM user_data_draft WHERE vm = old.vm;
   UPDATE vm_task SET task = json_remove(task, '$.ssh_keys')
     WHERE vm = old.vm AND kind IN ('vm.rebuild', 'vm.replicated-rebuild');
+END;
+CREATE TRIGGER owner_left_password AFTER DELETE ON vm_owner BEGIN
+  DELETE FROM root_password WHERE vm = old.vm;
 END;
 CREATE TABLE vm_owner (
   vm TEXT PRIMARY KEY, customer TEXT NOT NULL, since_index INTEGER NOT NULL DEFAULT 0,

@@ -91,8 +91,8 @@ def test_vm_is_found_by_its_external_id(page: Page) -> None:
 def test_size_that_waits_for_a_reboot_is_shown_beside_that_of_the_guest(page: Page, node: Node) -> None:
     vm = create_vm(node, "grown", memory_mb=128)
     visit(page, f"machines/{vm}?show=restart")
-    run(node, "POST", f"/v1/vms/{vm}/settings", {"vcpu": 2, "memory_mb": 160})
-    expect(page.locator("#detail .facts").first).to_contain_text("1 vCPU, 128 MiB · 2 vCPU, 160 MiB after a reboot")
+    run(node, "POST", f"/v1/vms/{vm}/settings", {"vcpu": 5, "memory_mb": 160})
+    expect(page.locator("#detail .facts").first).to_contain_text("1 vCPU, 128 MiB · 5 vCPU, 160 MiB after a reboot")
     expect(page.locator("#detail .status-note.attn")).to_contain_text("Waiting: vCPUs, memory.")
     visit(page, "machines?show=restart")
     expect(rows(page)).to_have_text([re.compile("grown.*128 MiB → 160 MiB")])

@@ -139,14 +139,14 @@ def test_settings_form_has_present_values_and_sends_only_changes(page: Page, nod
     button(page, "Edit…").click()
     expect(page.locator("#f-memory_mb")).to_have_value("0.25")
     expect(button(page, "Save")).to_be_disabled()
-    page.fill("#f-vcpu", "2")
+    page.fill("#f-vcpu", "5")
     page.get_by_text("More options").click()
     page.fill("#f-tags", "")
     page.fill("#f-disk_iops", "500")
-    expect(page.locator("dialog pre").first).to_have_text("girginosvm vm set edit01 --vcpu 2 --disk-iops 500 --tag ''")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm vm set edit01 --vcpu 5 --disk-iops 500 --tag ''")
     with page.expect_request("**/settings") as request:
         submit(page, "needs a reboot")
-    assert json.loads(request.value.post_data or "") == {"vcpu": 2, "tags": [], "disk_iops": 500}
+    assert json.loads(request.value.post_data or "") == {"vcpu": 5, "tags": [], "disk_iops": 500}
     expect(page.locator("#detail .status-note.attn")).to_contain_text("A restart is needed.")
     expect(page.locator("#detail .facts").first).to_contain_text("disk 500 IOPS")
 

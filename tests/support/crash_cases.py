@@ -292,6 +292,13 @@ CRASH_CASES = (
         expect(""),
     ),
     CrashCase(
+        "growth",
+        "agent/devices.grow_guest",
+        request_action("POST", "/v1/vms/{prepared}/settings", {"vcpu": 2}),
+        create_running_vm,
+        expect(""),
+    ),
+    CrashCase(
         "disk resize",
         "agent/devices.grow_disk",
         request_action("POST", "/v1/vms/{prepared}/disks/resize", {"size_gb": 2}),

@@ -82,6 +82,7 @@ from tests.support.recorded_replicas import record_replicas
 from tests.support.recorded_restore import record_cluster_restore
 from tests.support.recorded_scripts import record_scripts
 from tests.support.recorded_sign_ins import record_sign_ins
+from tests.support.recorded_sizes import record_sizes
 from tests.support.recorded_storage_health import record_storage_health
 from tests.support.recorded_tenants import record_tenants
 from tests.support.recorded_updates import record_updates
@@ -106,6 +107,7 @@ def record_log(engine: Engine) -> None:
         record_vms,
         record_nodes,
         record_racks,
+        record_sizes,
         record_migrations,
         record_unmanaged_vms,
         record_vm_changes,

@@ -310,7 +310,7 @@ export default {
   "rescue.end.do": "End rescue",
   "rescue.end.done": "{name} will boot from its disk.",
   "resize.title": "Change the plan of {name}",
-  "resize.dialog": "vCPUs and memory change at the next start or reboot. The disk keeps its size until you enlarge it.",
+  "resize.dialog": "More vCPUs and memory usually apply at once, and a smaller size at the next start or reboot. The disk keeps its size until you enlarge it.",
   "resize.do": "Change plan",
   "resize.done": "{name} has its new plan.",
   "grow.title": "Enlarge the disk of {name}?",

@@ -310,7 +310,7 @@ export default {
   "rescue.end.do": "Kurtarmayı sonlandır",
   "rescue.end.done": "{name} kendi diskinden açılacak.",
   "resize.title": "{name}: paketi değiştir",
-  "resize.dialog": "vCPU ve bellek bir sonraki açılışta değişir. Disk, siz büyütene kadar aynı kalır.",
+  "resize.dialog": "vCPU ve bellek artışı genellikle hemen, küçültme ise yeniden başlatınca geçerli olur. Disk, siz büyütene kadar aynı kalır.",
   "resize.do": "Paketi değiştir",
   "resize.done": "{name} yeni pakete geçti.",
   "grow.title": "{name}: disk büyütülsün mü?",

@@ -17,10 +17,14 @@ export function capacityBar(used, total, line, label) {
   return bar(share, usageLevel(share, line), t("bar", { label, n: Math.round(share * 100) }), line);
 }
 
+/** The memory of a node in MiB, with what its overcommit adds. */
+export const memoryLimit = (node) => node.memory_mb + (node.memory_overcommit_mb ?? 0);
+
 /** The memory of nodes that is provisioned for VMs: a text and a bar. */
 export function memoryUse(nodes) {
   const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
-  const [used, total, reserved] = ["memory_used_mb", "memory_mb", "memory_reserve_mb"].map(sum);
+  const [used, reserved] = ["memory_used_mb", "memory_reserve_mb"].map(sum);
+  const total = sum("memory_mb") + sum("memory_overcommit_mb");
   return [
     h("span", { title: t("col.provisioned") }, t("of", { used: mebibytes(used), all: mebibytes(total) })),
     capacityBar(used, total, 1 - reserved / (total || 1), t("col.provisioned")),
@@ -30,7 +34,8 @@ export function memoryUse(nodes) {
 /** The provisioned memory of nodes, and below it the measured one, if that is known. */
 export function memoryCapacity(nodes) {
   const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
-  const [provisioned, total, reserved] = ["memory_used_mb", "memory_mb", "memory_reserve_mb"].map(sum);
+  const [provisioned, physical, reserved] = ["memory_used_mb", "memory_mb", "memory_reserve_mb"].map(sum);
+  const total = physical + sum("memory_overcommit_mb");
   const [inUse, failover] = [memoryInUse(nodes), sum("memory_failover_mb")];
   const note = t(failover ? "node.memory.failover" : "node.memory", {
     free: mebibytes(Math.max(0, total - reserved - failover - provisioned)),
@@ -49,8 +54,8 @@ export function memoryCapacity(nodes) {
       capacity(
         t("col.in-use"),
         bytes(inUse),
-        mebibytes(total),
-        capacityBar(inUse / 2 ** 20, total, 1, t("col.in-use")),
+        mebibytes(physical),
+        capacityBar(inUse / 2 ** 20, physical, 1, t("col.in-use")),
         t("node.in-use"),
       ),
   ];

@@ -775,6 +775,9 @@ export default {
   "no guest agent runs in VM {name}": "{name} sanal makinesinde konuk aracısı çalışmıyor",
   "there is no SSH key": "SSH anahtarı yok",
   "the password must have at most 128 characters, and no line break": "parola en çok 128 karakter olmalı ve satır sonu içermemeli",
+  "the password must have at least 8 characters, at most 72 bytes, and no line break": "parola en az 8 karakter, en çok 72 bayt olmalı ve satır sonu içermemeli",
+  "the user-data sets passwords, too; set that of root there, or remove them from it": "user-data da parola belirliyor; root parolasını orada belirleyin ya da parolaları oradan kaldırın",
+  "cannot overcommit pool {name}: disks in a volume group take their full size; use a thin pool": "{name} havuzunda aşırı tahsis yapılamaz: birim grubundaki diskler tam boyutları kadar yer kaplar; thin havuz kullanın",
   "be rebuilt": "yeniden kurulamaz",
   "this replaces the system of VM {name}": "bu işlem {name} sanal makinesinin işletim sistemini yenisiyle değiştirir",
   // features/ha

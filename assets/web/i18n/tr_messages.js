@@ -409,6 +409,8 @@ export default {
   "says.event.node.maintenance-ended": "{name} düğümünün bakımı bitti",
   "says.event.node.located": "{name} düğümünün arıza bölgesi {domain} olarak ayarlandı",
   "says.event.node.located.none": "{name} düğümünün arıza bölgesi kaldırıldı",
+  "says.event.node.overcommit-set": "{name} düğümünde bellek tahsis sınırı %{percent} olarak ayarlandı",
+  "says.event.pool.overcommit-set": "{name} depolama havuzunda alan tahsis sınırı %{percent} olarak ayarlandı",
   "says.event.node.release": "{name} düğümü {before} sürümünden {release} sürümüne geçti; desteklediği özellik düzeyi {level}",
   "says.event.user.created": "{email} kullanıcısı {role} rolüyle oluşturuldu",
   "says.event.user.password-set": "{email} kullanıcısının parolası değiştirildi",

@@ -1,4 +1,5 @@
 // The form to create something, made from the schema of the operation, with the equivalent command line and REST call.
+import { memoryLimit } from "../components/capacity.js";
 import { h } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
 import { equivalents } from "../components/forms/cli_and_rest.js";
@@ -24,7 +25,7 @@ let placement = null;
 
 function bestNode() {
   const free = (node) =>
-    node.memory_mb - (node.memory_reserve_mb ?? 0) - (node.memory_failover_mb ?? 0) - node.memory_used_mb;
+    memoryLimit(node) - (node.memory_reserve_mb ?? 0) - (node.memory_failover_mb ?? 0) - node.memory_used_mb;
   const node =
     (placement?.node && findByName("nodes", placement.node)) ||
     [...rowsOf("nodes").values()].sort((a, b) => free(b) - free(a))[0];
@@ -335,7 +336,7 @@ function placementText({ node, fit: count, reasons }, memoryMb) {
     .join("; ");
   if (!node) return [h("b", { class: "bad" }, t("create.nowhere")), h("span", {}, ` ${why}.`)];
   const row = findByName("nodes", node);
-  const capacity = row && row.memory_mb - (row.memory_reserve_mb ?? 0);
+  const capacity = row && memoryLimit(row) - (row.memory_reserve_mb ?? 0);
   return [
     h("b", {}, t(count === 1 ? "create.lands.only" : "create.lands", { node, n: number(count) })),
     capacity > 0 &&

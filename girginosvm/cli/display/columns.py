@@ -47,7 +47,17 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "auth provider list": ("name", "kind", "server", "users", "map"),
     "ipam history": ("address", "vm", "project", "since", "until", "network", "mac", "external_id", "vm_id"),
     "ipam reservations": ("address", "network", "mac", "note", "since"),
-    "storage pool list": ("name", "kind", "path", "capacity_bytes", "free_bytes", "reserved_bytes", "problem", "id"),
+    "storage pool list": (
+        "name",
+        "kind",
+        "path",
+        "capacity_bytes",
+        "free_bytes",
+        "reserved_bytes",
+        "overcommit_percent",
+        "problem",
+        "id",
+    ),
     "node list": (
         "name",
         "state",

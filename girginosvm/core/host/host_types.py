@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.headroom import Headroom
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import Tuning
 
@@ -101,6 +102,7 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     tpm: bool = False
     watchdog: bool = False
     tuning: Tuning | None = None  # with dedicated cores
+    headroom: Headroom | None = None  # never together with ``tuning``
     cpu_model: str = ""  # empty: that of the existing definition, else the host's processor
     machine_type: str = ""  # empty: that of the existing definition, else the newest
     pauses_on_disk_errors: bool = False  # instead of passing them to the guest
@@ -259,6 +261,7 @@ class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     ssh_keys: tuple[str, ...] = ()
     user_data: str = ""
+    password_hash: str = ""  # of root, as in /etc/shadow
     network_config: str = ""  # network-config version 2, YAML
     instance: int = 0  # cloud-init runs again when this changes
     network_only: bool = False  # then it does not repeat what it has done on the disk before, except for the network

@@ -7,6 +7,8 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.headroom import Headroom
+
 # The CPU model of a VM that gets the processor of its host, with all features.
 HOST_MODEL: Final = "host"
 # The features that each level of the x86-64 psABI adds, by libvirt's names. Level 3 also has f16c and abm, which QEMU
@@ -56,6 +58,7 @@ class GuestProcessor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     acceleration: str = ""
     vendor: str = ""
     features: str = ""
+    headroom: Headroom | None = None  # None if it cannot grow
 
     def started_on(self, host: HostProcessor) -> GuestProcessor:
         """Return what a guest with this model and machine type gets when it starts on ``host``."""

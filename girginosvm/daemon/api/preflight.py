@@ -30,6 +30,7 @@ from girginosvm.features.needed_copies import needed_copy_error, vms_that_need
 from girginosvm.features.node import service as nodes
 from girginosvm.features.portal.certificate_commands import SetPortalCertificate, StorePortalCertificate
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.root_password.handlers import hash_password
 from girginosvm.features.storage.commands import AddPool
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.features.vm.user_data import normalize_user_data
@@ -41,13 +42,14 @@ from girginosvm.state.reader import Reader
 
 
 async def check_user_data(command: CreateVm, _: Actor) -> Command:
-    """Check the SSH keys and the user-data, and normalize both.
+    """Check the SSH keys and the user-data, and normalize both. Replace the password by its hash.
 
     This is the last chance: in the log the user-data is encrypted, and an error on the VM's node would come too late.
     """
     keys = parse_authorized_keys(command.ssh_keys)
     text = command.user_data and await asyncio.to_thread(normalize_user_data, command.user_data, has_keys=bool(keys))
-    return msgspec.structs.replace(command, ssh_keys=keys, user_data=text)
+    password = command.password and await asyncio.to_thread(hash_password, command.password, text)
+    return msgspec.structs.replace(command, ssh_keys=keys, user_data=text, password=password)
 
 
 async def read_certificate(command: SetCertificate, _: Actor, context: NodeContext) -> Command:

@@ -15,6 +15,7 @@ from girginosvm.features.ha.records import WatchedVm
 from girginosvm.features.ha.standby import unmet_needs
 from girginosvm.features.migration.start import address_conflict
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
+from girginosvm.features.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import missing_settings
@@ -40,7 +41,7 @@ SELECT vm.id, vm.created_index, vm.name, vm.node, ifnull(node.name, vm.node) AS 
   EXISTS (SELECT 1 FROM vm_migration WHERE vm = vm.id) AS migrating,
   vm.power = 'on' AND vm.doomed = '' AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id
     AND f.generation = vm.generation AND f.state = 'stopped' AND f.reason = 'shutdown') AS running,
-  ifnull(other.memory_bytes - other.reserve_bytes, 0) - ifnull(load.memory_bytes, 0)
+  ifnull(other.memory_bytes - other.reserve_bytes, 0) + {overcommit_sql("other")} - ifnull(load.memory_bytes, 0)
     - ifnull((SELECT bytes FROM ({IDLE_HUGE_PAGES}) idle WHERE idle.node = r.node), 0) AS free_bytes
 FROM vm LEFT JOIN replica_set s ON s.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
 LEFT JOIN replica r ON r.vm = vm.id AND r.node <> vm.node AND r.removing = 0

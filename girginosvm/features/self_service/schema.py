@@ -44,4 +44,13 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(
+        2,
+        """
+CREATE TRIGGER owner_left_password AFTER DELETE ON vm_owner BEGIN
+  DELETE FROM root_password WHERE vm = old.vm;
+END;
+""",
+        level=3,
+    ),
 )

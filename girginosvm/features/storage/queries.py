@@ -18,6 +18,7 @@ from girginosvm.state.records import Record
 _SQL: Final = """
 SELECT pool.*, CASE WHEN path LIKE '/dev/%/%' THEN 'lvm-thin' WHEN path LIKE '/dev/%' THEN 'lvm' ELSE 'directory' END
     AS kind,
+  ifnull((SELECT percent FROM pool_overcommit WHERE pool = pool.id), 100) AS overcommit_percent,
   ifnull((SELECT sum(capacity_bytes) FROM pool_found WHERE pool_found.pool = pool.id), 0) AS capacity_bytes,
   ifnull((SELECT sum(free_bytes) FROM pool_found WHERE pool_found.pool = pool.id), 0) AS free_bytes,
   ifnull((SELECT sum(booked_bytes) FROM pool_load WHERE pool_load.pool = pool.id), 0) AS booked_bytes,
@@ -31,6 +32,7 @@ class _ListedPool(records.Pool, frozen=True, kw_only=True):
     """A row of ``_SQL``: a pool with its sizes and problems on all nodes together."""
 
     kind: str
+    overcommit_percent: int
     capacity_bytes: int
     free_bytes: int
     booked_bytes: int
@@ -85,6 +87,7 @@ def to_response(row: _ListedPool, nodes: list[PoolOnNode], available: dict[str, 
         kind=row.kind,
         path=row.path,
         reserve_percent=row.reserve_percent,
+        overcommit_percent=row.overcommit_percent,
         capacity_bytes=row.capacity_bytes,
         free_bytes=row.free_bytes,
         booked_bytes=row.booked_bytes,

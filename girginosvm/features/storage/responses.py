@@ -29,6 +29,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     kind: str
     path: str
     reserve_percent: int
+    overcommit_percent: int = 100
     capacity_bytes: int
     free_bytes: int
     booked_bytes: int

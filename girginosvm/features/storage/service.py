@@ -49,7 +49,7 @@ def pool_capacity(db: Database, pool: str) -> PoolCapacity:
 
     Disks count with their full size although they start small, so that no pool is ever filled beyond its reserve:
     ``available = free + occupied by booked disks - provisioned to disks - reserve``, over all pools of the node that
-    share the file system.
+    share the file system. Overcommit adds to that, but never beyond the space that is really free.
     """
     pool_row = get_pool(db, pool)
     rows = db.load(
@@ -62,9 +62,11 @@ def pool_capacity(db: Database, pool: str) -> PoolCapacity:
         (pool,),
     )
     nodes = {}
+    percent = db.value("SELECT percent FROM pool_overcommit WHERE pool = ?", (pool,)) or 100
     for node in rows:
         reserve = node.capacity_bytes * pool_row.reserve_percent // 100
-        left_bytes = _at_most_free(db, node.left_bytes or 0, node.free_bytes)
+        overcommit_bytes = (node.capacity_bytes - reserve) * (percent - 100) // 100
+        left_bytes = _at_most_free(db, (node.left_bytes or 0) + overcommit_bytes, node.free_bytes)
         nodes[node.node] = PoolSpace(left_bytes - reserve, reserve, node.problem)
     return PoolCapacity(pool_row.name, pool_row.path, nodes)
 

@@ -99,6 +99,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     nics: tuple[DesiredNic, ...]
     ssh_keys: tuple[str, ...] = ()
     user_data: str = ""
+    password_hash: str = ""  # of root; encrypted
     unmeasured_disks: tuple[
         tuple[int, str], ...
     ] = ()  # disks of an adopted VM without a known size, by number and path

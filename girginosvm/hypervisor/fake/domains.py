@@ -25,7 +25,7 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.guest_state import GuestStates
-from girginosvm.hypervisor.fake.processors import defined_processor, started_processor
+from girginosvm.hypervisor.fake.processors import defined_processor, grown_guest, started_processor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _POLL_S: Final = 0.05  # another process may change the file
@@ -317,6 +317,15 @@ class FakeDomains:
             domains[spec.id] = msgspec.to_builtins(record)
         self.backup_jobs.keep_bitmaps(spec.id, {disk.path for disk in disks})
         self.guests.set_limits(spec.id, spec.limits)
+
+    def grow_guest(self, spec: DomainSpec) -> None:
+        """Give a running VM more vCPUs and memory."""
+        with self._state.edit("domains") as domains:
+            record = _lookup(domains, spec.id)
+            if record is not None and record.live is not None:
+                _require_managed(record, spec.generation)
+                record.live = grown_guest(record.live, spec)
+                domains[spec.id] = msgspec.to_builtins(record)
 
     def restore_paused(self, vm: str, processor: GuestProcessor | None = None) -> None:
         """Give a stopped VM a paused guest, which has the processor that it was saved with."""

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DomainSpec
+from girginosvm.core.host.host_types import DomainSpec, ObservedDomain
 from girginosvm.core.host.processor_types import HOST_MODEL, CpuModel, GuestProcessor, HostProcessor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
@@ -36,11 +36,24 @@ def defined_processor(state: FakeHostState, spec: DomainSpec, before: GuestProce
     host = host_processor(state)
     before = before or GuestProcessor(model=HOST_MODEL, machine_type=host.machine_types[0])
     defined = GuestProcessor(
-        model=spec.cpu_model or before.model, machine_type=spec.machine_type or before.machine_type
+        model=spec.cpu_model or before.model,
+        machine_type=spec.machine_type or before.machine_type,
+        headroom=spec.headroom,
     )
     if defined.machine_type not in host.machine_types:
         raise HostError("libvirt-refused", f"the emulator does not support machine type '{defined.machine_type}'")
     return defined
+
+
+def grown_guest(guest: ObservedDomain, spec: DomainSpec) -> ObservedDomain:
+    """Return a guest with as much of the size in ``spec`` as its headroom allows."""
+    if guest.processor is None or (headroom := guest.processor.headroom) is None:
+        return guest
+    vcpu = headroom.reachable_vcpu(guest.vcpu, spec.vcpu)
+    memory_bytes = headroom.reachable_memory(guest.memory_bytes, spec.memory_bytes)
+    left = msgspec.structs.replace(headroom, free_slots=headroom.free_slots - (memory_bytes > guest.memory_bytes))
+    processor = msgspec.structs.replace(guest.processor, headroom=left)
+    return msgspec.structs.replace(guest, vcpu=vcpu, memory_bytes=memory_bytes, processor=processor)
 
 
 def require_runnable(state: FakeHostState, guest: GuestProcessor | None) -> None:

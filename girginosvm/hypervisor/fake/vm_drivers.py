@@ -49,6 +49,11 @@ class FakeDevices:
         with self._state.edit("volumes") as volumes:
             volumes[disk.path] = max(volumes[disk.path], size_bytes)
 
+    async def grow_guest(self, spec: DomainSpec) -> None:
+        """See ``Devices``."""
+        await self._state.apply_faults("devices.grow_guest")
+        self._domains.grow_guest(spec)
+
     async def read_definition(self, vm: str) -> Definition:
         """See ``Devices``."""
         await self._state.apply_faults("devices.read_definition")

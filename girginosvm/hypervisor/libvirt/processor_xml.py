@@ -13,6 +13,7 @@ import msgspec
 
 from girginosvm.core.host.host_types import Acceleration, DomainSpec
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
+from girginosvm.hypervisor.growth.size_xml import parse_headroom
 
 ORIGIN_URI: Final = "urn:girginosvm:origin:1"
 ORIGIN_KEY: Final = "girginosvm-origin"
@@ -41,6 +42,7 @@ def parse_processor(root: ET.Element, *, has_guest: bool) -> GuestProcessor:
     return GuestProcessor(
         model=root.findtext("cpu[@mode='custom']/model") or HOST_MODEL,
         machine_type="" if os_type is None else os_type.get("machine", ""),
+        headroom=parse_headroom(root),
         **{name: origin.get(name, "") for name in _ORIGIN_FIELDS if has_guest and origin is not None},
     )
 

@@ -63,6 +63,8 @@ def _change_vm(c):
         lambda: {"disk_iops": c.one(0, 100), "network_mbit_s": c.one(0, 100)},
         lambda: {"iso": "" if vm.iso else c.image(iso=True)},
         lambda: {"firmware": "uefi", "tpm": c.chance()},
+        lambda: {"anti_affinity": c.one("", "web"), "anti_affinity_soft": c.chance()},
+        lambda: {"delete_protection": not vm.delete_protection and c.chance()},
         lambda: {"cpu_model": c.one("host", "westmere")},
         lambda: {"plan": c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name},
     )
@@ -248,6 +250,8 @@ COMMANDS = {
     "DestroyVm": (2, _of_vm(purge=_EITHER, force=(True, True, False))),
     "AdoptVm": (6, lambda c: {"vm": c.item("ListVms", lambda vm: not vm.ours, foreign=True).id}),
     "ChangeVm": (5, _change_vm),
+    "SetMemoryOvercommit": (1, lambda c: {"node": c.node(), "percent": c.one(100, 150)}),
+    "SetPoolOvercommit": (1, lambda c: {"pool": c.pool(), "percent": c.one(100, 200)}),
     "AddDisk": (3, lambda c: _of_vm(has_changeable_disks, size_gb=(1, 5, 500))(c) | c.one({}, {"pool": c.pool()})),
     "GrowDisk": (2, _grow_disk),
     "DetachDisk": (3, _detach_disk),

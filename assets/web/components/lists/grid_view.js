@@ -1,6 +1,7 @@
 // VMs as tiles, grouped by node: hundreds at a glance, each with the shape and name of its state.
 import { mebibytes, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
+import { memoryLimit } from "../capacity.js";
 import { h } from "../dom.js";
 import { isStale, nodeState, stateMark, statusKind, vmMark } from "../status.js";
 import { memoryCell } from "../vm_size.js";
@@ -78,7 +79,7 @@ export function gridView({ label, columns, open, empty, address }) {
       name,
       domain,
       vms.length && groupRunningText(vms),
-      node && [nodeState(node), nodeTags(node), node.memory_used_mb, node.memory_mb],
+      node && [nodeState(node), nodeTags(node), node.memory_used_mb, memoryLimit(node)],
     ]);
   }
 
@@ -106,7 +107,7 @@ export function gridView({ label, columns, open, empty, address }) {
             h(
               "span",
               { class: "hide-narrow" },
-              t("of.provisioned", { used: mebibytes(node.memory_used_mb), all: mebibytes(node.memory_mb) }),
+              t("of.provisioned", { used: mebibytes(node.memory_used_mb), all: mebibytes(memoryLimit(node)) }),
             ),
         ),
       ),

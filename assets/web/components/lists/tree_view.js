@@ -2,7 +2,7 @@
 import { number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
-import { memoryUse } from "../capacity.js";
+import { memoryLimit, memoryUse } from "../capacity.js";
 import { h, icon } from "../dom.js";
 import { isStale, nodeState, stateMark, vmMark } from "../status.js";
 import { memoryCell, vcpuCell } from "../vm_size.js";
@@ -113,7 +113,7 @@ export function treeView({ label, columns, open, empty, address }) {
       ...position,
       vmSummary(vms),
       nodes.map(
-        ({ node }) => node && [node.memory_mb, node.memory_used_mb, node.vcpus, nodeState(node), nodeTags(node)],
+        ({ node }) => node && [memoryLimit(node), node.memory_used_mb, node.vcpus, nodeState(node), nodeTags(node)],
       ),
     ]);
   }

@@ -9,7 +9,7 @@ import {
   unreachableSince,
   watchCluster,
 } from "../../cluster_state.js";
-import { capacity } from "../../components/capacity.js";
+import { capacity, memoryLimit } from "../../components/capacity.js";
 import { fact } from "../../components/detail_panel.js";
 import { bar, h, icon, shape } from "../../components/dom.js";
 import { menu } from "../../components/menu.js";
@@ -116,12 +116,12 @@ function memberCells(member) {
     machines: member.witness ? "–" : number(node?.vms ?? 0),
     memory: node
       ? [
-          h("span", {}, t("of", { used: mebibytes(node.memory_used_mb), all: mebibytes(node.memory_mb) })),
+          h("span", {}, t("of", { used: mebibytes(node.memory_used_mb), all: mebibytes(memoryLimit(node)) })),
           bar(
-            node.memory_used_mb / node.memory_mb,
+            node.memory_used_mb / memoryLimit(node),
             "used",
-            t("bar", { label: t("col.provisioned"), n: Math.round((100 * node.memory_used_mb) / node.memory_mb) }),
-            1 - node.memory_reserve_mb / node.memory_mb,
+            t("bar", { label: t("col.provisioned"), n: Math.round((100 * node.memory_used_mb) / memoryLimit(node)) }),
+            1 - node.memory_reserve_mb / memoryLimit(node),
           ),
         ]
       : h("span", { class: "muted" }, "–"),

@@ -13,6 +13,7 @@ import { bytes, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { acceptPool, deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
+import { overcommitPool, overcommitText } from "../node/overcommit.js";
 import { poolCapacity } from "../overview.js";
 
 const poolState = (pool) => (isUsedInPart(pool) ? "attention" : pool.problem ? "failed" : "ready");
@@ -59,6 +60,12 @@ const acceptButton = (pool, node) =>
     "pool.create",
   );
 
+const overcommitButton = (pool) =>
+  writeButton(
+    h("button", { type: "button", class: "btn compact", onclick: () => overcommitPool(pool) }, t("overcommit")),
+    "overcommit.set",
+  );
+
 /** A node's share of a pool. A disk has to fit on one node. */
 function nodeShare(pool, share) {
   const node = h("a", { class: "strong", href: to("nodes", share.node) }, share.node);
@@ -92,6 +99,7 @@ function poolDetails(pool) {
       fact(t("col.kind"), kindOf(pool)),
       fact(t("col.path"), h("span", { class: "mono" }, pool.path)),
       fact(t("field.reserve_percent"), number(pool.reserve_percent), bytes(pool.reserved_bytes)),
+      fact(t("fact.overcommit"), overcommitText(pool)),
       fact(t("fact.id"), h("span", { class: "mono" }, pool.id)),
     ),
     section(t("pool.parts"), nodeShares(pool), t("pool.parts.none")),
@@ -159,6 +167,7 @@ function poolsPage(rest) {
       state: poolState,
       subtitle: (pool) => t("pool.say", { free: bytes(pool.free_bytes), all: bytes(pool.capacity_bytes) }),
       actions: (pool, visit) => [
+        ...(pool.kind === "lvm" ? [] : [overcommitButton(pool)]),
         writeButton(
           h(
             "button",

@@ -101,6 +101,7 @@ export function vmDetail(id, visit) {
     vm = rowsOf("vms").get(id) ?? details;
     if (!vm) return drawMissing();
     if (details?.adopted) vm = { ...vm, adopted: true }; // the list does not have it
+    if (details?.delete_protection) vm = { ...vm, delete_protection: true };
     if (details?.snapshots) vm = { ...vm, snapshots: details.snapshots };
     const fingerprint = JSON.stringify([
       vm,
@@ -133,6 +134,7 @@ export function vmDetail(id, visit) {
       vm.addresses,
       vm.disk_gb,
       vm.adopted,
+      vm.delete_protection,
       vm.snapshots > 0,
       isOnlyNode(),
       handoverNode(vm),
@@ -351,7 +353,7 @@ function menuItems(vm, isOn, visit) {
     ],
     [
       !vm.adopted && item("rebuild", "images", "vm.rebuild", rebuildVm, true),
-      item("destroy", "x", "vm.delete", () => power.deleteVm(vm, visit), true),
+      !vm.delete_protection && item("destroy", "x", "vm.delete", () => power.deleteVm(vm, visit), true),
     ],
   ];
   return groups

@@ -65,7 +65,7 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
 
 @vm_change("POST /v1/vms/{vm}/resize", "Give a VM another plan")
 class ResizeOwnVm(TenantCommand, frozen=True, kw_only=True):
-    """A running guest gets the vCPUs and the memory with its next reboot. The disk keeps its size."""
+    """A running guest grows at once if it can, and otherwise needs a reboot. The disk keeps its size."""
 
     vm: OwnVm
     plan: _Plan

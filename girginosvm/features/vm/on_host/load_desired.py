@@ -174,6 +174,8 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
     for row in rows_of("vm_restart"):
         extras[row["vm"]]["reported_lacks"] = row["lacks"]
         extras[row["vm"]]["reported_guest"] = decode_running_guest(row.get("guest", ""))
+    for row in rows_of("root_password"):
+        extras[row["vm"]]["password_hash"] = row["password_hash"]
     for row in rows_of("vm_option"):
         options = extras[row["vm"]]["options"] = decode_options(row["options"])
         if options.iso and not images.local_file(reader, options.iso, context.node):

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.headroom import headroom_for
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.texts.phrases import phrase
@@ -201,6 +202,7 @@ class StepExecutor:
             path=str(self._context.seed_path(vm.id)),
             ssh_keys=vm.ssh_keys,
             user_data=self._context.decrypt(vm.user_data),
+            password_hash=self._context.decrypt(vm.password_hash),
             network_config=network_config(vm.nics, self._context.host.facts.name_servers()),
             instance=vm.options.instance,
             network_only=vm.options.network_only,
@@ -237,6 +239,8 @@ class StepExecutor:
             tpm=vm.options.tpm,
             watchdog=vm.options.watchdog,
             tuning=vm.tuning,
+            # An earlier release, to which a node may return below level 3, would count empty sockets as vCPUs.
+            headroom=headroom_for(vm.vcpu, vm.memory_bytes) if vm.reports_processor and not vm.tuning else None,
             cpu_model=vm.processor.cpu_model,
             machine_type=vm.processor.machine_type,
             pauses_on_disk_errors=vm.task is not None and decode_task(vm.task).has_incomplete_disks,

@@ -65,7 +65,9 @@ def report(desired: DesiredVm, observed: ObservedVm, node: str) -> ReportVm | No
     step = message("step.task", kind=desired.task.kind) if is_waiting else None
     found = build_report(desired, observed.domain, node=node, step=step)
     # A device that the task is adding does not require a restart.
-    return msgspec.structs.replace(found, lacks=desired.reported_lacks if runs else "")
+    return msgspec.structs.replace(
+        found, lacks=desired.reported_lacks if runs else "", guest=desired.reported_guest if runs else None
+    )
 
 
 def _is_stop_requested(desired: DesiredVm) -> bool:

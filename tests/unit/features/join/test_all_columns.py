@@ -81,7 +81,7 @@ def create_vm_with_everything(engine: Engine) -> str:
 
     labels = {"tags": ("shop",), "notes": "a note", "external_id": "4711", "project": "acme", "anti_affinity": "web"}
     network = engine.run(NETWORK)["network"]
-    vm: str = create_vm(engine, "web", network=network, user_data="first", vcpu=2, **labels)["vm"]
+    vm: str = create_vm(engine, "web", network=network, user_data="first", password="hash", vcpu=2, **labels)["vm"]
     settle()
     for command in (
         AddDisk(vm=vm, size_gb=1),

@@ -63,6 +63,13 @@ async def test_rebuild_that_runs_during_the_move_loses_its_keys(hosting: Hosting
     assert login_of(hosting, vm) == NO_LOGIN
 
 
+async def test_password_is_forgotten_when_the_vm_leaves_its_customer(hosting: Hosting) -> None:
+    vm = hosting.add_vm("gift", hosting.own["project"], password="hash")
+    assert hosting.engine.rows("SELECT vm FROM root_password") == [{"vm": vm}]
+    hosting.run(ChangeVm(vm=vm, project="default"))
+    assert hosting.engine.rows("SELECT vm FROM root_password") == []
+
+
 async def test_keys_and_user_data_stay_unless_the_vm_leaves_a_customer(hosting: Hosting) -> None:
     hosting.run(CreateProject(name="staging", customer=hosting.acme))
     vm = add_gift(hosting, "default")

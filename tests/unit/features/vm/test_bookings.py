@@ -58,7 +58,7 @@ async def test_size_that_the_guest_has_can_be_set_again_on_a_full_node(harness, 
 
 
 async def test_size_that_the_guest_never_had_is_released(harness, vm):
-    assert (await do(harness, ChangeVm(vm=vm, memory_mb=13312)), booked(harness)) == ("done", (2, 13312))
+    assert (await do(harness, ChangeVm(vm=vm, memory_mb=13300)), booked(harness)) == ("done", (2, 13300))
     await shrink(harness, vm)
 
 

@@ -27,7 +27,7 @@ async def test_list_has_the_size_of_the_guest_until_its_reboot(harness):
     await running(harness, "other")
     memory_mb = show(harness, vm).memory_mb
     assert waiting(harness) == []
-    assert await do(harness, ChangeVm(vm=vm, vcpu=2)) == "done"
+    assert await do(harness, ChangeVm(vm=vm, vcpu=5)) == "done"
     assert waiting(harness) == [("web", 1, None, ["vcpu"])]
     assert await do(harness, ChangeVm(vm=vm, vcpu=1, memory_mb=memory_mb + 32)) == "done"
     assert waiting(harness) == [("web", None, memory_mb, ["memory"])]

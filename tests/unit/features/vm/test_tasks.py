@@ -56,11 +56,11 @@ def booked_bytes(harness):
 @pytest.mark.parametrize("force", [False, True])
 async def test_reboot_brings_a_new_size(harness, force):
     vm = await running(harness, "web")
-    assert await do(harness, ChangeVm(vm=vm, vcpu=2)) == "done"
+    assert await do(harness, ChangeVm(vm=vm, vcpu=5)) == "done"
     assert (show(harness, vm).restart_needed, events_of(harness, vm).count("started")) == (True, 1)
     assert await do(harness, RebootVm(vm=vm, force=force)) == "done"
     (domain,) = await harness.host.domains.observe()
-    assert (domain.vcpu, domain.power, show(harness, vm).restart_needed) == (2, "running", False)
+    assert (domain.vcpu, domain.power, show(harness, vm).restart_needed) == (5, "running", False)
     assert (events_of(harness, vm).count("started"), "rebooted" in events_of(harness, vm)) == (2, False)
 
 

@@ -55,16 +55,16 @@ async def transfer(source, target, on_progress=lambda percent: None):
         far[1].close()
 
 
-@pytest.mark.parametrize(("seed", "base"), [(1, True), (2, False)])
-async def test_snapshots_arrive_unchanged_although_the_disk_changes(tmp_path, seed, base):
+@pytest.mark.parametrize(("seed", "base", "cluster_bytes"), [(1, True, 512), (2, False, 512), (3, True, 65536)])
+async def test_snapshots_arrive_unchanged_although_the_disk_changes(tmp_path, seed, base, cluster_bytes):
     choice, ids = random.Random(seed), ("one", "two", "after-revert")
     source, target = (files_in(tmp_path / name, ids, base=base) for name in ("source", "target"))
     image, disk, copy = tmp_path / "source/image.qcow2", tmp_path / "source/disk.qcow2", tmp_path / "target/disk.qcow2"
     run("qemu-img", "create", "-f", "qcow2", image, SIZE)
     write(image, random_writes(choice, 30 * base))
     backing = ("-b", image, "-F", "qcow2") if base else ()
-    # Small clusters, so that QEMU adds tables and moves the refcount table meanwhile.
-    run("qemu-img", "create", "-f", "qcow2", "-o", "cluster_size=512", *backing, disk, SIZE)
+    # With small clusters QEMU adds tables and moves the refcount table meanwhile.
+    run("qemu-img", "create", "-f", "qcow2", "-o", f"cluster_size={cluster_bytes}", *backing, disk, SIZE)
     expected = {}
     for name in ids:
         if name == "after-revert":
@@ -72,6 +72,7 @@ async def test_snapshots_arrive_unchanged_although_the_disk_changes(tmp_path, se
         write(disk, random_writes(choice, 15))
         run("qemu-img", "snapshot", "-c", name, disk)
         expected[name] = content(disk)
+    write(disk, random_writes(choice, 15))
     with (tmp_path / "source/memory").open("wb") as memory:
         memory.seek(3 << 20)
         memory.write(b"saved")

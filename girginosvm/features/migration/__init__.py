@@ -18,6 +18,7 @@ MANIFEST: Final = Feature(
     name="migration",
     actions=(
         commands.MigrateVm,
+        commands.MoveDisk,
         commands.CancelMigration,
         evacuation_status.ShowEvacuation,
         evacuation.MoveVmAway,
@@ -36,6 +37,8 @@ MANIFEST: Final = Feature(
         "vm.migration-cancelled": "cancellation of the migration of VM {name} was requested",
         "vm.disks-move-asked": "moving the disks of VM {name} to storage pool {pool} was requested",
         "vm.disks-moved": "the disks of VM {name} are in storage pool {pool} now",
+        "vm.disk-move-asked": "moving disk {number} of VM {name} to storage pool {pool} was requested",
+        "vm.disk-moved": "disk {number} of VM {name} is in storage pool {pool} now",
         "vm.migrated": "VM {name} moved from {source} to {target}",
         "vm.migration-failed": "VM {name} stays on {source}: {why}",
     },

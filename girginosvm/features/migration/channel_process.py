@@ -28,7 +28,14 @@ class ChannelProcess:
 
     @classmethod
     async def start(
-        cls, context: NodeContext, *, peer: str, sockets: dict[str, str], host: str, port: int = 0
+        cls,
+        context: NodeContext,
+        *,
+        peer: str,
+        sockets: dict[str, str],
+        host: str,
+        port: int = 0,
+        snapshot_disks: tuple[str, ...] = (),
     ) -> ChannelProcess:
         """Start the process and wait until it listens.
 
@@ -43,6 +50,7 @@ class ChannelProcess:
             sockets=sockets,
             host=host,
             port=port,
+            snapshot_disks=snapshot_disks,
         )
         try:
             return await cls._start(settings)

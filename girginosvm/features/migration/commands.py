@@ -10,8 +10,13 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.start import start_disk_copy, start_migration
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage.service import get_pool
+from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
+
+Bandwidth = Annotated[
+    int, field("Limit for the transfer; 0: none.", ge=0, le=1024 * 1024, flag="bandwidth", unit="MiB/s")
+]
 
 
 @action(
@@ -46,9 +51,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
         ),
     ] = ""
     detect_zeroes: Annotated[bool, field("Don't write blocks of zeros, so that the new disks stay small.")] = False
-    bandwidth_mib_s: Annotated[
-        int, field("Limit for the transfer; 0: none.", ge=0, le=1024 * 1024, flag="bandwidth", unit="MiB/s")
-    ] = 0
+    bandwidth_mib_s: Bandwidth = 0
 
     def apply(self, tx: Tx) -> OperationStarted:
         if self.pool and not self.target:
@@ -67,11 +70,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
         pool = get_pool(tx, self.pool).name
-        if replicas.uses_replicas(tx, self.vm):
-            detail = phrase("cannot move the disks of VM {name}: they are replicated on two nodes", name=row.name)
-            raise Conflict(
-                "replica-exists", detail, hint=phrase("girginosvm ha unprepare {name} ends that", name=row.name)
-            )
+        _require_local_disks(tx, row)
         if not tx.one("SELECT 1 FROM vm_disk WHERE vm = ? AND pool <> ? LIMIT 1", (self.vm, self.pool)):
             raise Conflict(
                 "same-pool",
@@ -87,6 +86,53 @@ class MigrateVm(Command, frozen=True, kw_only=True):
             detect_zeroes=self.detect_zeroes,
             bandwidth_mib_s=self.bandwidth_mib_s,
         )
+
+
+@action(
+    "POST /v1/vms/{vm}/disks/move",
+    cli="vm disk move",
+    permission="vm.migrate",
+    summary="Move one disk of a VM to another storage pool",
+    audit="move disk {number} of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(3,),
+    examples=("girginosvm vm disk move web01 --number 1 --to-pool fast",),
+)
+class MoveDisk(Command, frozen=True, kw_only=True):
+    """The VM stays on its node. If it runs, it pauses for a moment at the end. The old disk is deleted when the VM has
+    the new one. Meanwhile the VM can't be started, shut down or changed; `vm migrate-cancel` ends the move."""
+
+    vm: VmRef
+    pool: Annotated[str, field("New storage pool.", resource="pool", min_length=1, max_length=63, flag="to-pool")]
+    number: Annotated[int, field("Number of the disk, as `vm show` has it; the first one is 0.", ge=0, le=16)] = 0
+    bandwidth_mib_s: Bandwidth = 0
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        row = get_vm(tx, self.vm, allow_deleting=False)
+        require_not_migrating(tx, row)
+        _require_local_disks(tx, row)
+        name, number, pool = row.name, self.number, get_pool(tx, self.pool).name
+        disk = next((disk for disk in disks_of(tx, self.vm) if disk.n == number), None)
+        if disk is None:
+            detail = phrase("VM {name} has no disk {number}", name=name, number=number)
+            raise NotFound("disk-missing", detail, hint=phrase("girginosvm vm show {name} lists its disks", name=name))
+        if disk.pool == self.pool:
+            detail = phrase(
+                "disk {number} of VM {name} is already in storage pool {pool}", number=number, name=name, pool=pool
+            )
+            raise Conflict("same-pool", detail)
+        text = event_text("vm.disk-move-asked", name=name, number=number, pool=pool)
+        tx.event("vm.disk-move-asked", "vm", self.vm, text)
+        return start_disk_copy(
+            tx, row, kind="vm.move-disks", pool=self.pool, only=disk, bandwidth_mib_s=self.bandwidth_mib_s
+        )
+
+
+def _require_local_disks(tx: Tx, row: Vm) -> None:
+    if replicas.uses_replicas(tx, row.id):
+        detail = phrase("cannot move the disks of VM {name}: they are replicated on two nodes", name=row.name)
+        raise Conflict("replica-exists", detail, hint=phrase("girginosvm ha unprepare {name} ends that", name=row.name))
 
 
 @action(

@@ -53,10 +53,10 @@ def is_target_path(path: str, vm: str, generation: int) -> bool:
 
 
 def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[NewDisk, ...]:
-    """Return the disks that a VM has after its migration, in order of number. ``generation`` is the present one.
+    """Return the disks that a VM gets by its migration, in order of number. ``generation`` is the present one.
 
     Between nodes, a VM keeps its replicated disks. On one node, ordinary disks become replicated ones, or the reverse,
-    or they move to another pool.
+    or they move to another pool, all of them or a single one.
     """
     vm = migration.vm
     changes_node = migration.source != migration.target
@@ -64,6 +64,8 @@ def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[N
     pools = db.mapping("SELECT n, pool FROM vm_migration_disk WHERE vm = ? ORDER BY n", (vm,))
     disks = []
     for disk in disks_of(db, vm):
+        if pools and disk.n not in pools:
+            continue
         pool = storage.get_pool(db, pools.get(disk.n, migration.pool))
         disk_format = "raw" if devices else default_format(pool.path)
         path = devices.get(disk.n) or target_path(pool.path, vm, disk.n, generation + 1, disk_format)

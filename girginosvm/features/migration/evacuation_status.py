@@ -8,11 +8,19 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Query, action
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import ErrorInfo, Problem
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated, lacks_uplink
 from girginosvm.features.migration.handover import can_hand_over, moves_offline
-from girginosvm.features.migration.start import address_conflict, group_members, migration_request, space_needed
+from girginosvm.features.migration.start import (
+    address_conflict,
+    group_members,
+    migration_request,
+    require_ready,
+    space_needed,
+)
 from girginosvm.features.needed_copies import DependentVm, vms_that_need
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement import explain, main_reason, summarize
@@ -25,7 +33,7 @@ from girginosvm.state.reader import Reader
 
 _MAX_LISTED: Final = 1000
 _VMS: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state, ifnull(place.name, '') AS place,
-  ifnull(m.target, '') AS target, ifnull(target.name, '') AS target_name FROM vm
+  ifnull(m.target, '') AS target, ifnull(target.name, '') AS target_name, ifnull(f.problem, '') AS problem FROM vm
   LEFT JOIN vm_found f ON f.vm = vm.id LEFT JOIN node place ON place.id = vm.node
   LEFT JOIN vm_migration m ON m.vm = vm.id LEFT JOIN node target ON target.id = m.target
   WHERE {{condition}} ORDER BY vm.memory_bytes, vm.id LIMIT {_MAX_LISTED}"""
@@ -45,6 +53,7 @@ class _ListedVm(Vm, frozen=True, kw_only=True):
     place: str
     target: str
     target_name: str
+    problem: str
 
 
 class EvacuatedVm(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,7 +61,8 @@ class EvacuatedVm(msgspec.Struct, frozen=True, kw_only=True):
     another node; ``away`` if it has moved to another node and returns after the maintenance. ``other_node``: that node.
 
     ``detail`` is the reason, ``code`` its error code, and ``reasons`` has the reason for each node that cannot take the
-    VM. ``retry_at``: when the VM is tried again after a failed migration."""
+    VM. ``retry_at``: when the VM is tried again after a failed migration. ``cause``: what a VM waits for besides its
+    turn, or why one with the code ``vm-off`` or ``vm-paused`` cannot move."""
 
     name: str
     id: str
@@ -62,10 +72,11 @@ class EvacuatedVm(msgspec.Struct, frozen=True, kw_only=True):
     code: str
     reasons: list[PlacementReason]
     retry_at: str | None
+    cause: ErrorInfo | None = None
 
 
 class Evacuation(msgspec.Struct, frozen=True, kw_only=True):
-    """``active``: the running VMs move away. ``remaining``: VMs on the node, off ones included. ``running``: VMs that
+    """``active``: the VMs move away. ``remaining``: VMs on the node, off ones included. ``running``: VMs that
     the host would end if it was switched off, unmanaged and arriving ones included, and those of other nodes that
     depend on their copy here. ``minutes_left``: by the speed of earlier migrations; null if there were none, or nothing
     can move."""
@@ -85,6 +96,8 @@ class _Reason(msgspec.Struct, frozen=True, kw_only=True):
     code: str = ""
     nodes: list[PlacementReason] = []
     retry_at: str | None = None
+    cause: ErrorInfo | None = None
+    message: Message | None = None  # ``detail``, for translation
 
 
 @action(
@@ -154,16 +167,25 @@ def _without_migrations(reader: Reader, node: str, unmanaged: list[EvacuatedVm])
 
 
 def _vm_here(planner: _Planner, row: _ListedVm, *, is_evacuated: bool) -> EvacuatedVm:
-    if row.target:
+    if row.target not in ("", row.node):
         return _evacuated_vm(row, "moving", _Reason(detail=f"to {row.target_name}"), other_node=row.target_name)
     reason = planner.power_obstacle(row)
     if reason is None and not is_evacuated:
         reason = _Reason(code="not-evacuated", detail="the node is not being evacuated")
+    if reason is None and row.target:
+        reason = _caused_by("vm-migrating", phrase("its disks are being copied on this node; it moves after that"))
     reason = reason or planner.place(row)
-    if reason and planner.moves_offline(row):  # this code tells clients that the VM does not end with the host
+    if reason is None or not reason.code:
+        return _evacuated_vm(row, "waiting", reason)
+    if planner.moves_offline(row):  # this code tells clients that the VM does not end with the host
         detail = f"it is not running, and cannot move: {reason.detail}" if is_evacuated else "it is not running"
-        reason = msgspec.structs.replace(reason, code="vm-off", detail=detail)
-    return _evacuated_vm(row, "stays" if reason else "waiting", reason)
+        cause = ErrorInfo(reason.code, reason.detail, reason.message) if is_evacuated else None
+        reason = msgspec.structs.replace(reason, code="vm-off", detail=detail, cause=cause)
+    return _evacuated_vm(row, "stays", reason)
+
+
+def _caused_by(cause: str, text: Message, *, code: str = "") -> _Reason:
+    return _Reason(code=code, detail=text.text, cause=ErrorInfo(cause, text.text, text))
 
 
 def _vm_elsewhere(planner: _Planner, row: _ListedVm, node: str, *, returns: bool) -> EvacuatedVm:
@@ -195,6 +217,7 @@ def _evacuated_vm(
         code=reason.code,
         reasons=reason.nodes,
         retry_at=reason.retry_at,
+        cause=reason.cause,
     )
 
 
@@ -206,6 +229,19 @@ def _power_obstacle(row: _ListedVm) -> _Reason | None:
     if row.found_state != "running":
         return _Reason(code="vm-paused", detail=f"its state is {row.found_state}")
     return None
+
+
+def _explain_state(row: _ListedVm) -> Message | None:
+    """Return why a VM that is off or paused cannot move, and what lets it."""
+    if row.deletion:
+        return phrase("it is being deleted")
+    if row.found_state not in _OFF:
+        if row.problem:
+            return phrase("it moves when it runs again, or when you stop it: {problem}", problem=row.problem)
+        return phrase("it is paused; it moves when you start or stop it") if row.found_state == "paused" else None
+    if row.problem:
+        return phrase("it cannot start, and moves when you stop it: {problem}", problem=row.problem)
+    return phrase("it is being created or started; it moves after that")
 
 
 class _Planner:
@@ -225,16 +261,19 @@ class _Planner:
     def power_obstacle(self, row: _ListedVm) -> _Reason | None:
         """Return why a VM cannot move in its present state."""
         moves_off = row.found_state in _OFF and not row.deletion and can_hand_over(self._reader, row)
-        return None if moves_off or self.moves_offline(row) else _power_obstacle(row)
+        reason = None if moves_off or self.moves_offline(row) else _power_obstacle(row)
+        if reason and reason.code != "vm-stopping" and (text := _explain_state(row)):
+            return _caused_by(reason.code, text, code=reason.code)
+        return reason
 
-    def place(self, row: Vm, *, target: str = "") -> _Reason | None:
-        """Reserve a node for a VM. Returns why the VM cannot move, or None if it can."""
+    def place(self, row: _ListedVm, *, target: str = "") -> _Reason | None:
+        """Reserve a node for a VM. Returns why the VM cannot move, what it waits for (without a code), or None."""
         try:
             request = migration_request(self._reader, row, target=target, moved=self._moved)
             needs = space_needed(self._reader, row, target=request.node)
             request, pools = with_space(self._reader, request, needs, self._disks)
         except Problem as problem:
-            return _Reason(code=problem.code, detail=problem.detail)
+            return _Reason(code=problem.code, detail=problem.detail, message=problem.detail_message)
         result = nodes.preview_placement(self._reader, request, pools, self._members(row), self._memory)
         if not result.node:
             return _no_node(tuple(found for found in result.candidates if found.code != "elsewhere"))
@@ -249,6 +288,16 @@ class _Planner:
         self._disks[result.node] += needs
         if row.anti_affinity:
             self._group_members[row.project, row.anti_affinity, result.node] += (row.name,)
+        return self._delay(row, result.node)
+
+    def _delay(self, row: _ListedVm, target: str) -> _Reason | None:
+        try:
+            require_ready(self._reader, row, target)
+        except Problem as wait:
+            if row.problem and wait.code == "vm-busy":  # that does not end by itself
+                text = phrase("its last request has failed: {problem}", problem=row.problem)
+                return _Reason(code=wait.code, detail=text.text, message=text)
+            return _Reason(detail=wait.detail, cause=ErrorInfo(wait.code, wait.detail, wait.detail_message))
         return None
 
     def _members(self, row: Vm) -> dict[str, GroupMembers]:

@@ -6,14 +6,10 @@ program has them open, and completes the migration when it has seen that. So it 
 
 from __future__ import annotations
 
-from girginosvm.core.errors import Conflict
-from girginosvm.core.host.pool_paths import default_format
-from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration import legacy
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.storage import service as storage
 from girginosvm.features.vm import rows
-from girginosvm.features.vm.records import Vm, disks_of, find_observed
+from girginosvm.features.vm.records import Vm, find_observed
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.tasks import kept_power
 from girginosvm.state.reader import Reader
@@ -61,15 +57,3 @@ def moves_offline(db: Reader | Tx, row: Vm) -> bool:
         return False
     has_shut_down = (found.state, found.reason, found.generation) == ("stopped", "shutdown", row.generation)
     return row.power == "off" or has_shut_down
-
-
-def require_same_formats(db: Reader | Tx, row: Vm, pool: str) -> None:
-    """Raise Conflict if a disk would get another format, because an offline migration copies it byte for byte."""
-    for disk in disks_of(db, row.id):
-        new = storage.get_pool(db, pool or disk.pool)
-        if default_format(new.path) != disk.format:
-            detail = phrase(
-                "VM {name} is off, and cannot change its node and the kind of its pool in one step", name=row.name
-            )
-            hint = f"girginosvm vm migrate {row.name} --to-pool {new.name}"
-            raise Conflict("migration-unsupported", detail, hint=hint)

@@ -1,8 +1,10 @@
 """What migrations do differently below feature level 3. Old log entries must give the same rows."""
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.migration.records import Migration
+from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.state.reader import Reader
@@ -57,3 +59,20 @@ def refuse_iso(tx: Tx, row: Vm) -> None:
         raise Conflict(
             "migration-unsupported", phrase("cannot replicate VM {name}: it has an ISO image", name=row.name), hint=hint
         )
+
+
+def refuse_new_devices(db: Reader | Tx, row: Vm) -> None:
+    """Below level 3 a VM cannot move while its guest lacks one of its devices."""
+    if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
+        detail = phrase("cannot move VM {name}: it has new devices that need a restart", name=row.name)
+        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
+
+
+def with_free_addresses(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
+    """Exclude no node: the migration is refused if the chosen one has an address of the VM."""
+    return request
+
+
+def disks_to_deduplicate(reader: Reader, files: SnapshotFiles) -> tuple[str, ...]:
+    """Return no disks, since the target may run a release without deduplication."""
+    return ()

@@ -1,13 +1,15 @@
-"""Copies a VM that is off to another node. No QEMU runs for that on either of them.
+"""Copies disks that no QEMU has open to another node: all of a VM that is off, or those that a guest does not have.
 
-The source sends the disks, then the UEFI variables and the TPM with their length before them. The target answers with
-one line: an empty one when all of it is on its disk, or else the reason.
+For a VM that is off, the source sends the disks, then the UEFI variables and the TPM with their length before them.
+Detached disks follow a line with their positions among the VM's disks. The target answers with one line: an empty one
+when all of it is on its disk, or else the reason.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Final
 
@@ -28,22 +30,53 @@ _LENGTH_BYTES: Final = 4
 async def send_stopped_vm(context: NodeContext, vm: str, files: SnapshotFiles, socket: str) -> None:
     """Send a VM, and return when the target has all of it on its disk. Raises HostError."""
     await _require_off(context, vm)
-    try:
-        reader, writer = await asyncio.open_unix_connection(socket)
-        with contextlib.closing(writer):
-            await until_first_ends(_send(context, vm, files, writer), _require_confirmation(reader))
-    except OSError as error:
-        raise _not_copied(str(error)) from error
+    await _transfer(socket, partial(_send, context, vm, files))
     await _require_off(context, vm)
 
 
 async def _send(context: NodeContext, vm: str, files: SnapshotFiles, writer: asyncio.StreamWriter) -> None:
-    """Send everything, and wait to be cancelled: only the answer of the target ends a transfer as complete."""
     await context.host.migrations.send_stopped(files, writer, partial(context.progress.__setitem__, vm))
     firmware = msgspec.msgpack.encode(await context.host.firmware.read_files(vm))
     writer.write(len(firmware).to_bytes(_LENGTH_BYTES) + firmware)
-    await writer.drain()
-    await asyncio.Event().wait()
+
+
+async def send_detached_disks(context: NodeContext, vm: str, files: SnapshotFiles, socket: str) -> set[str]:
+    """Send the disks that a running guest has ejected or had no slot for, and return their paths. Raises HostError.
+
+    QEMU copies only the others. The guest cannot get one of them back before its next start.
+    """
+    domain = find_settled(await context.host.domains.observe(), vm)
+    attached = {disk.path for disk in domain.disks} if domain else set()
+    positions = [position for position, disk in enumerate(files.disks) if disk.path not in attached]
+
+    async def send(writer: asyncio.StreamWriter) -> None:
+        writer.write(msgspec.json.encode(positions) + b"\n")
+        show = partial(context.progress.__setitem__, vm)
+        await context.host.migrations.send_stopped(_only_disks(files, positions), writer, show)
+
+    if positions:
+        await _transfer(socket, send)
+    return {files.disks[position].path for position in positions}
+
+
+def _only_disks(files: SnapshotFiles, positions: list[int]) -> SnapshotFiles:
+    return msgspec.structs.replace(files, disks=tuple(files.disks[each] for each in positions), memory_paths=())
+
+
+async def _transfer(socket: str, send: Callable[[asyncio.StreamWriter], Awaitable[None]]) -> None:
+    """Run ``send`` on a connection to the target. Only the target's answer ends a transfer as complete."""
+
+    async def send_and_wait() -> None:
+        await send(writer)
+        await writer.drain()
+        await asyncio.Event().wait()
+
+    try:
+        reader, writer = await asyncio.open_unix_connection(socket)
+        with contextlib.closing(writer):
+            await until_first_ends(send_and_wait(), _require_confirmation(reader))
+    except OSError as error:
+        raise _not_copied(str(error)) from error
 
 
 async def _require_confirmation(reader: asyncio.StreamReader) -> None:
@@ -69,7 +102,7 @@ async def receive_stopped_vm(
     writer: asyncio.StreamWriter,
 ) -> None:
     """Store what the source sends, and tell it the result."""
-    try:
+    async with _answering(reader, writer):
         await context.host.migrations.receive_stopped(files, reader)
         length = int.from_bytes(await reader.readexactly(_LENGTH_BYTES))
         firmware = msgspec.msgpack.decode(await reader.readexactly(length), type=dict[str, bytes])
@@ -78,6 +111,22 @@ async def receive_stopped_vm(
             await asyncio.shield(defining)
         finally:  # libvirt cannot be interrupted, and the clean-up has to find the domain
             await asyncio.gather(defining, return_exceptions=True)
+
+
+async def receive_detached_disks(
+    context: NodeContext, files: SnapshotFiles, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Store what ``send_detached_disks`` sends, and tell the source the result."""
+    async with _answering(reader, writer):
+        positions = msgspec.json.decode(await reader.readline(), type=list[int])
+        await context.host.migrations.receive_stopped(_only_disks(files, positions), reader)
+
+
+@contextlib.asynccontextmanager
+async def _answering(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> AsyncIterator[None]:
+    """Tell the source whether the block has succeeded."""
+    try:
+        yield
         writer.write(b"\n")
     except (OSError, EOFError, Problem, msgspec.MsgspecError) as error:
         reason = error.detail if isinstance(error, Problem) else str(error)

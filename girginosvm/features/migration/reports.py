@@ -81,8 +81,7 @@ class ReportTargetReady(Command, frozen=True, kw_only=True):
             "UPDATE vm_migration SET state = 'copying', port = ?, root = ? WHERE vm = ?",
             (self.port, self.root, self.vm),
         )
-        step = message("step.copying", node=nodes.node_name(tx, self.node))
-        operations.set_step(tx, self.vm, step)
+        operations.set_step(tx, self.vm, _usual_step(tx, msgspec.structs.replace(row, state="copying")))
         return {"accepted": True}
 
 
@@ -112,7 +111,8 @@ class ReportMigrationStep(Command, frozen=True, kw_only=True):
 def _usual_step(tx: Tx, row: Migration) -> Message:
     if row.source == row.target:
         return message("step.copying-disks")
-    code = "step.target-prepares" if row.state == "preparing" else "step.copying"
+    copying = "step.copying-stopped" if row.is_offline else "step.copying"
+    code = "step.target-prepares" if row.state == "preparing" else copying
     return message(code, node=nodes.node_name(tx, row.target))
 
 
@@ -142,8 +142,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         is_handover = is_handed_over(tx, self.vm)
         left = LeftoverKind.TAKEN_OVER if is_handover else LeftoverKind.MOVED
         kind = LeftoverKind.DISKS_REPLACED if target == self.node else left
-        _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm), kind)
-        pools = {disk.number: disk.pool for disk in new}
+        _leave(tx, row, self.node, () if used_replicas else _present_disks(tx, self.vm, new), kind)
+        pools = {disk.n: disk.pool for disk in disks_of(tx, self.vm)} | {disk.number: disk.pool for disk in new}
         move_snapshots(tx, self.vm, target, pools, new_memory_paths(tx, migration, row.generation))
         rows.next_generation(tx, self.vm, node=target)
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
@@ -158,29 +158,31 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
             rows.assume_state(tx, self.vm, "paused", "migration")
         operations.attribute_events(tx, self.vm, generation)
         if target == self.node:
-            self._record_new_disks(
-                tx, row.name, migration, used_replicas=used_replicas, uses_replicas=new[0].is_replicated
-            )
+            self._record_new_disks(tx, row.name, new, used_replicas=used_replicas)
             return {"accepted": True}
         # The source's copy gives way in a conflict: DRBD takes two primaries that lose their connection for a split
         # brain, although only one has written.
         replicas.discard_copy(tx, self.vm, self.node)
         names = {"source": nodes.node_name(tx, self.node), "target": nodes.node_name(tx, target)}
-        operations.set_step(tx, self.vm, message("step.arrived", node=names["target"]))
+        arrived = "step.arrived-stopped" if migration.is_offline or is_handover else "step.arrived"
+        operations.set_step(tx, self.vm, message(arrived, node=names["target"]))
         tx.event("vm.migrated", "vm", self.vm, event_text("vm.migrated", name=row.name, **names))
         return {"accepted": True}
 
-    def _record_new_disks(
-        self, tx: Tx, name: str, migration: Migration, *, used_replicas: bool, uses_replicas: bool
-    ) -> None:
+    def _record_new_disks(self, tx: Tx, name: str, new: tuple[NewDisk, ...], *, used_replicas: bool) -> None:
         """Record that the VM has other disks on the same node. Copies that it no longer uses are deleted."""
-        if uses_replicas:
+        if new[0].is_replicated:
             kind, values = "vm.replicated", {"nodes": replicas.replica_names(tx, self.vm)}
         elif used_replicas:
             kind, values = "vm.unreplicated", {"node": nodes.node_name(tx, self.node)}
             replicas.remove_replicas(tx, self.vm)
+        elif len(new) < len(disks_of(tx, self.vm)):
+            kind, values = (
+                "vm.disk-moved",
+                {"number": str(new[0].number), "pool": storage.get_pool(tx, new[0].pool).name},
+            )
         else:
-            kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, migration.pool).name}
+            kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, new[0].pool).name}
         tx.event(kind, "vm", self.vm, event_text(kind, name=name, **values))
 
 
@@ -278,11 +280,13 @@ def fail_migration(tx: Tx, migration: Migration, code: str, problem: str, proble
     tx.event("vm.migration-failed", "vm", row.id, text)
 
 
-def _present_disks(tx: Tx, vm: str) -> tuple[LeftoverDisk, ...]:
-    """Return the present disks of a VM and its files with saved memory, as leftovers of a completed migration."""
+def _present_disks(tx: Tx, vm: str, new: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:
+    """Return the disks that ``new`` replaces and the files with saved memory, as leftovers of a completed migration."""
+    replaced = {disk.number for disk in new}
     disks = tuple(
         LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "" if disk.full_copy else disk.image)
         for disk in disks_of(tx, vm)
+        if disk.n in replaced
     )
     with_memory = (row for row in snapshots_of(tx, vm) if row.memory_path)
     return (*disks, *(LeftoverDisk(row.memory_path, row.pool, 0, "") for row in with_memory))

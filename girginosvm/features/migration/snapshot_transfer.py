@@ -12,26 +12,52 @@ from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.migration import legacy
+from girginosvm.features.migration.disks import new_disks
+from girginosvm.features.migration.records import Migration
 from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.service import snapshots_of
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.records import disks_of
 from girginosvm.hypervisor.vm_drivers import Snapshots
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 
-def snapshot_files(reader: Reader, vm: DesiredVm, memory_paths: Iterable[str], mib_s: int = 0) -> SnapshotFiles:
+def snapshot_files(reader: Reader, row: Migration, vm: DesiredVm, memory_paths: Iterable[str]) -> SnapshotFiles:
     """Describe the files that hold the snapshots of a VM. The disks of ``vm`` must have their paths on this node."""
     disks = tuple(
         VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
         for d in vm.disks
     )
-    ids = tuple(row.id for row in snapshots_of(reader, vm.id))
+    ids = tuple(snapshot.id for snapshot in snapshots_of(reader, vm.id))
     absent = frozenset((each, vm.disk(number).path) for each in ids for number in later_disks(reader, vm.id, each))
-    return SnapshotFiles(ids=ids, absent=absent, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
+    formats = {disk.number: disk.format for disk in new_disks(reader, row, row.generation)}
+    return SnapshotFiles(
+        ids=ids,
+        absent=absent,
+        disks=disks,
+        memory_paths=tuple(memory_paths),
+        bandwidth_mib_s=row.bandwidth_mib_s,
+        converted=frozenset(vm.disk(old.n).path for old in disks_of(reader, vm.id) if old.format != formats[old.n]),
+    )
+
+
+@since(level=3, before=legacy.disks_to_deduplicate)
+def disks_to_deduplicate(reader: Reader, files: SnapshotFiles) -> tuple[str, ...]:
+    """Return the ``snapshot_disks`` of the source's channel."""
+    return snapshot_disks(files)
+
+
+def snapshot_disks(files: SnapshotFiles) -> tuple[str, ...]:
+    """Return the paths of the disks whose snapshots are at the same offsets on both nodes."""
+    return tuple(
+        disk.path for disk in files.disks if disk.format == "qcow2" and disk.path not in files.converted and files.ids
+    )
 
 
 class SnapshotReceiver:
-    """Receives the snapshots of a VM on the target, or all files of one that is off.
+    """Receives the snapshots of a VM on the target, its detached disks, or all files of one that is off.
 
     It accepts only one connection, because later the guest's data is in the same files.
     """

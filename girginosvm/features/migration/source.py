@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,7 +27,7 @@ from girginosvm.features.membership.service import api_address_of
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import NewDisk, new_disks
 from girginosvm.features.migration.handover import is_handed_over
-from girginosvm.features.migration.offline_transfer import send_stopped_vm
+from girginosvm.features.migration.offline_transfer import send_detached_disks, send_stopped_vm
 from girginosvm.features.migration.outcome import (
     CANCELLED,
     TARGET_REMOVED,
@@ -40,7 +41,7 @@ from girginosvm.features.migration.outcome import (
 from girginosvm.features.migration.records import Migration
 from girginosvm.features.migration.reports import CompleteMigration
 from girginosvm.features.migration.serial_log_transfer import SerialLogSender
-from girginosvm.features.migration.snapshot_transfer import send_snapshots, snapshot_files
+from girginosvm.features.migration.snapshot_transfer import disks_to_deduplicate, send_snapshots, snapshot_files
 from girginosvm.features.migration.waits import (
     CHECK_INTERVAL_S,
     SILENCE_LIMIT_MIN,
@@ -56,7 +57,7 @@ from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
-from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
+from girginosvm.hypervisor.migration.channel import DETACHED_SOCKET, LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
 
 _PROGRESS_INTERVAL_S: Final = 1.0
@@ -224,9 +225,11 @@ class MigrationSource:
 
     async def _uses(self, vm: str, disks: tuple[NewDisk, ...]) -> bool:
         """Return whether QEMU has switched to the new disks. The VM is paused then, and its old disks equal the new."""
-        new = {self._context.host_path(disk.path) for disk in disks}
         domain = find_settled(await self._context.host.domains.observe(), vm)
-        return domain is not None and domain.power is PowerState.PAUSED and new <= {disk.path for disk in domain.disks}
+        used = {disk.path for disk in domain.disks} if domain and domain.power is PowerState.PAUSED else set()
+        # A disk that the guest does not have was copied before the others were switched.
+        has_old = any(self._context.host_path(disk.old_path) in used for disk in disks)
+        return not has_old and any(self._context.host_path(disk.path) in used for disk in disks)
 
     async def _copy_disks(self, row: Migration, disks: tuple[NewDisk, ...], steps: StepReporter) -> None:
         vm_id = row.vm
@@ -253,7 +256,8 @@ class MigrationSource:
         await self._supervise(row, disks, steps, self._context.host.migrations.copy_disks(spec))
 
     async def _create_volumes(self, vm: DesiredVm, disks: tuple[NewDisk, ...]) -> None:
-        for old, disk in zip(vm.disks, disks, strict=True):
+        for disk in disks:
+            old = vm.disk(disk.number)
             path, pool = self._context.host_path(disk.path), self._context.host_path(disk.pool_path)
             volume = msgspec.structs.replace(old, path=path, format=disk.format, pool=pool, base="", full_copy=False)
             await self._step_executor.run(vm, plans.EnsureVolume(volume))
@@ -294,6 +298,7 @@ class MigrationSource:
             tuning = tunings_on(reader, row.target).get(vm_id)
             return new_disks(reader, row, row.generation), api_address_of(reader, row.target), tuning
 
+        files = await self._context.read(lambda reader: self._load_files(reader, row))
         disks, address, tuning = await self._context.read(load)
         spec = MigrationSpec(
             vm=vm_id,
@@ -318,11 +323,14 @@ class MigrationSource:
             sockets=sockets,
             host=parse_host_port(address)[0],
             port=row.port,
+            snapshot_disks=await self._context.read(lambda reader: disks_to_deduplicate(reader, files)),
         )
         log = SerialLogSender(sockets[LOG_SOCKET], self._context.serial_log_path(vm_id))
         try:
-            socket = sockets[SNAPSHOTS_SOCKET]
-            copy = self._send_stopped(row, socket) if row.is_offline else self._send_until_left(row, spec, socket)
+            if row.is_offline:
+                copy = self._send_stopped(row, files, sockets[SNAPSHOTS_SOCKET])
+            else:
+                copy = self._send_until_left(row, spec, files, sockets)
             await self._supervise(row, disks, steps, copy)
             if reason := await log.finish():
                 self._context.log.warning("serial.incomplete", vm=vm_id, detail=reason)
@@ -330,15 +338,28 @@ class MigrationSource:
             await log.cancel()
             await channel.stop()
 
-    async def _send_until_left(self, row: Migration, spec: MigrationSpec, snapshots_socket: str) -> None:
+    async def _send_until_left(
+        self, row: Migration, spec: MigrationSpec, files: SnapshotFiles, sockets: dict[str, str]
+    ) -> None:
         """Send the snapshots and the VM, and return as soon as it has left. libvirt then still closes its connection to
         the target, which takes half a minute if the link has just failed.
 
         The paused VM does not wait for that.
         """
-        await self._send_snapshots(row, snapshots_socket)
+        context, is_replicated, detached = self._context, not spec.disks, set[str]()
+
+        async def send_files() -> None:
+            if files.ids:
+                show = partial(context.progress.__setitem__, row.vm)
+                await send_snapshots(sockets[SNAPSHOTS_SOCKET], context.host.snapshots, files, show)
+            if not is_replicated:
+                detached.update(await send_detached_disks(context, row.vm, files, sockets[DETACHED_SOCKET]))
+
+        await until_first_ends(send_files(), self._raise_when_unwanted(row))
+        attached = {old: new for old, new in spec.disks.items() if old not in detached}
         await until_first_ends(
-            self._context.host.migrations.send(spec), self._wait_until_left(spec.vm, is_replicated=not spec.disks)
+            context.host.migrations.send(msgspec.structs.replace(spec, disks=attached)),
+            self._wait_until_left(spec.vm, is_replicated=is_replicated),
         )
 
     def _load_files(self, reader: Reader, row: Migration) -> SnapshotFiles:
@@ -346,24 +367,10 @@ class MigrationSource:
             raise CANCELLED
         rows = snapshots_of(reader, row.vm)
         paths = (self._context.host_path(snapshot.memory_path) for snapshot in rows if snapshot.memory_path)
-        return snapshot_files(reader, desired_vm(reader, self._context, row.vm), paths, row.bandwidth_mib_s)
+        return snapshot_files(reader, row, desired_vm(reader, self._context, row.vm), paths)
 
-    async def _send_stopped(self, row: Migration, socket: str) -> None:
-        files = await self._context.read(lambda reader: self._load_files(reader, row))
+    async def _send_stopped(self, row: Migration, files: SnapshotFiles, socket: str) -> None:
         await until_first_ends(send_stopped_vm(self._context, row.vm, files, socket), self._raise_when_unwanted(row))
-
-    async def _send_snapshots(self, row: Migration, socket: str) -> None:
-        vm = row.vm
-
-        def load(reader: Reader) -> SnapshotFiles | None:
-            return self._load_files(reader, row) if snapshots_of(reader, vm) else None
-
-        def show(percent: int) -> None:
-            self._context.progress[vm] = percent
-
-        if files := await self._context.read(load):
-            sending = send_snapshots(socket, self._context.host.snapshots, files, show)
-            await until_first_ends(sending, self._raise_when_unwanted(row))
 
     async def _wait_until_left(self, vm: str, *, is_replicated: bool) -> None:
         while True:

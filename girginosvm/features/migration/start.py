@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
+from typing import Final
 
 import msgspec
 
@@ -18,7 +19,6 @@ from girginosvm.features.migration.handover import (
     can_hand_over,
     is_protected_without_copy,
     moves_offline,
-    require_same_formats,
 )
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.records import interfaces_of
@@ -39,7 +39,7 @@ from girginosvm.features.storage.space import bytes_on_file_system, with_space
 from girginosvm.features.vm import rows
 from girginosvm.features.vm.capacity import booked_size, require_space
 from girginosvm.features.vm.options import get_options
-from girginosvm.features.vm.records import Vm, disks_of, find_observed
+from girginosvm.features.vm.records import Disk, Vm, disks_of, find_observed
 from girginosvm.features.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.service import (
     OperationStarted,
@@ -53,6 +53,10 @@ from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
+
+_SAME_ADDRESS: Final = """SELECT other_vm.node, other_vm.name, other.address FROM vm_nic mine
+  JOIN vm_nic other ON other.network = mine.network AND other.address = mine.address AND other.vm <> mine.vm
+  JOIN vm other_vm ON other_vm.id = other.vm WHERE mine.vm = ? AND mine.address <> '' ORDER BY other.vm, other.n"""
 
 
 def placement_request(
@@ -96,6 +100,16 @@ def _with_uplinks(db: Reader | Tx, row: Vm, request: PlacementRequest) -> Placem
     return msgspec.structs.replace(request, excluded={**reasons, **request.excluded})
 
 
+@since(level=3, before=legacy.with_free_addresses)
+def _with_free_addresses(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
+    """Keep the cluster from choosing a node on which another VM has an address of this one."""
+    reasons = {
+        other["node"]: ("network-unavailable", PlacementMessage("address-taken", {"address": other["address"]}))
+        for other in db.all(_SAME_ADDRESS, (row.id,))
+    }
+    return request if request.node else msgspec.structs.replace(request, excluded={**reasons, **request.excluded})
+
+
 def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
     disks = disks_of(db, row.id)
     if row.adopted or any(not disk.pool for disk in disks):
@@ -107,9 +121,12 @@ def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
         )
     if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
         require_no_snapshots(db, row, phrase("move to LVM"))
-    if db.one("SELECT 1 FROM vm_restart WHERE vm = ? AND lacks = 'devices'", (row.id,)):
-        detail = phrase("cannot move VM {name}: it has new devices that need a restart", name=row.name)
-        raise Conflict("migration-unsupported", detail, hint=f"girginosvm vm reboot {row.name}")
+    _accept_new_devices(db, row)
+
+
+@since(level=3, before=legacy.refuse_new_devices)
+def _accept_new_devices(db: Reader | Tx, row: Vm) -> None:
+    """Refuse nothing: a guest moves with the devices that it has, and gets the others at its next start."""
 
 
 def space_needed(db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "") -> Counter[str]:
@@ -162,7 +179,7 @@ def migration_request(
     is_off = can_hand_over(reader, row) or moves_offline(reader, row)
     request = placement_request(reader, row, target=target, live=not is_off)
     if not uses_reserve:
-        request = _with_uplinks(reader, row, request)
+        request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))
     return msgspec.structs.replace(
         request, reserved=_reserved(reader, row, target, uses_reserve=uses_reserve, moved=moved)
     )
@@ -198,7 +215,7 @@ def place(
     """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
     request = placement_request(tx, row, target=target, pool=pool, live=live)
     if keeps_uplinks:
-        request = _with_uplinks(tx, row, request)
+        request = _with_free_addresses(tx, row, _with_uplinks(tx, row, request))
     request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
     return nodes.place(tx, msgspec.structs.replace(request, reserved=reserved), pools, members)
 
@@ -225,7 +242,6 @@ def start_migration(
     if is_offline:
         _require_movable(tx, row, pool)
         _require_settled(tx, row)
-        require_same_formats(tx, row, pool)
         row = _keep_guest_off(tx, row)
     elif not is_handover:
         _require_running(tx, row)
@@ -290,12 +306,19 @@ def _request_images(tx: Tx, vm: str, target: str, pools: dict[int, str]) -> None
 
 
 def start_disk_copy(
-    tx: Tx, row: Vm, *, kind: str, pool: str = "", detect_zeroes: bool = False, bandwidth_mib_s: int = 0
+    tx: Tx,
+    row: Vm,
+    *,
+    kind: str,
+    pool: str = "",
+    only: Disk | None = None,
+    detect_zeroes: bool = False,
+    bandwidth_mib_s: int = 0,
 ) -> OperationStarted:
     """Let the VM's node copy its disks to other volumes there, and use those afterwards.
 
-    ``kind`` is the kind of the operation. ``pool`` is the one for all disks; without it, each keeps its own. The VM is
-    running, or off. It can't be started or shut down meanwhile.
+    ``kind`` is the kind of the operation. ``pool`` is the one for all disks, or for ``only`` one; without it, each
+    keeps its own. The VM is running, or off. It can't be started or shut down meanwhile.
     """
     require_no_snapshots(
         tx, row, phrase("be replicated") if kind == "vm.replicate" else phrase("change its pool on the same node")
@@ -308,14 +331,14 @@ def start_disk_copy(
         _require_reachable(tx, row)
     _require_no_leftover(tx, row, row.node)
     _require_movable(tx, row)
-    needs = space_needed(tx, row, pool=pool)
+    needs = Counter({pool: only.size_bytes}) if only else space_needed(tx, row, pool=pool)
     for needed in needs:
         require_space(tx, row.node, needed, bytes_on_file_system(tx, row.node, needed, needs))
     _insert_migration(
         tx,
         row,
         row.node,
-        _new_pools(tx, row, pool),
+        {only.n: pool} if only else _new_pools(tx, row, pool),
         needs_space=True,
         state="copying",
         detect_zeroes=int(detect_zeroes),
@@ -393,12 +416,22 @@ def _require_last_writes(db: Reader | Tx, row: Vm, standby: ObservedCopy) -> Non
         raise SafetyCheckFailed("replica-outdated", detail, hint=hint)
 
 
-def _require_no_leftover(tx: Tx, row: Vm, *node_ids: str) -> None:
+def require_ready(db: Reader, row: Vm, target: str) -> None:
+    """Raise what the migration of a VM to ``target`` has to wait for, as ``start_migration`` would."""
+    if row.node in nodes.unreachable_nodes(db):
+        raise _unreachable(row, nodes.node_name(db, row.node))
+    require_no_task(db, row)
+    if not can_hand_over(db, row):
+        _require_settled(db, row)
+    _require_no_leftover(db, row, row.node, target)
+
+
+def _require_no_leftover(db: Reader | Tx, row: Vm, *node_ids: str) -> None:
     for node in node_ids:
-        if tx.one("SELECT 1 FROM vm_leftover WHERE node = ? AND vm = ?", (node, row.id)):
+        if db.one("SELECT 1 FROM vm_leftover WHERE node = ? AND vm = ?", (node, row.id)):
             detail = phrase(
                 "node {node} is still deleting what VM {name} left there earlier",
-                node=nodes.node_name(tx, node),
+                node=nodes.node_name(db, node),
                 name=row.name,
             )
             raise Unavailable("leftover-exists", detail, retry_after_s=5)
@@ -433,6 +466,8 @@ def _insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], *, needs_sp
     """Record the pool of each new disk, and book it there. Returns the bytes that are left to book, which are none."""
     in_snapshots = bytes_by_disk(tx, row.id)
     for disk in disks_of(tx, row.id):
+        if disk.n not in pools:
+            continue
         booked_bytes = disk.size_bytes + in_snapshots[disk.n] if needs_space else 0
         tx.insert("vm_migration_disk", vm=row.id, n=disk.n, node=node, pool=pools[disk.n], booked_bytes=booked_bytes)
     return 0
@@ -455,12 +490,7 @@ def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
 def address_conflict(db: Reader | Tx, vm: str, node: str) -> Message | str:
     """Why a VM cannot be on a node because of its addresses, or an empty text. In NAT networks, VMs on different nodes
     may have the same address, since they may have joined the cluster with it."""
-    others = db.all(
-        "SELECT other_vm.name, other.address FROM vm_nic mine JOIN vm_nic other ON other.network = mine.network "
-        "AND other.address = mine.address AND other.vm <> mine.vm JOIN vm other_vm ON other_vm.id = other.vm "
-        "WHERE mine.vm = ? AND mine.address <> '' AND other_vm.node = ? ORDER BY other.vm, other.n LIMIT 1",
-        (vm, node),
-    )
+    others = [other for other in db.all(_SAME_ADDRESS, (vm,)) if other["node"] == node]
     return (
         phrase(
             "VM {vm} on that node has the same address, {address}", vm=others[0]["name"], address=others[0]["address"]
@@ -481,8 +511,8 @@ def _require_running(tx: Tx, row: Vm) -> None:
     _require_settled(tx, row)
 
 
-def _require_settled(tx: Tx, row: Vm) -> None:
-    found = find_observed(tx, row.id)
+def _require_settled(db: Reader | Tx, row: Vm) -> None:
+    found = find_observed(db, row.id)
     if found is None or found.generation < row.generation:
         detail = phrase("cannot migrate VM {name} yet: its last request has not been carried out", name=row.name)
         raise Unavailable("vm-busy", detail, retry_after_s=2)
@@ -490,6 +520,9 @@ def _require_settled(tx: Tx, row: Vm) -> None:
 
 def _require_reachable(tx: Tx, row: Vm) -> None:
     if node := nodes.unreachable_name(tx, row.node):
-        raise Conflict(
-            "node-unheard", phrase("cannot migrate VM {name}: its node {node} is unreachable", name=row.name, node=node)
-        )
+        raise _unreachable(row, node)
+
+
+def _unreachable(row: Vm, node: str) -> Conflict:
+    detail = phrase("cannot migrate VM {name}: its node {node} is unreachable", name=row.name, node=node)
+    return Conflict("node-unheard", detail)

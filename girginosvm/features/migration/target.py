@@ -17,7 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.channel_process import ChannelProcess
 from girginosvm.features.migration.disks import new_disks, new_memory_paths
-from girginosvm.features.migration.offline_transfer import receive_stopped_vm
+from girginosvm.features.migration.offline_transfer import receive_detached_disks, receive_stopped_vm
 from girginosvm.features.migration.outcome import (
     CANCELLED,
     end_migration,
@@ -28,7 +28,7 @@ from girginosvm.features.migration.outcome import (
 from girginosvm.features.migration.records import Migration
 from girginosvm.features.migration.reports import ReportTargetReady, unresponsive_name
 from girginosvm.features.migration.serial_log_transfer import SerialLogReceiver
-from girginosvm.features.migration.snapshot_transfer import SnapshotReceiver, snapshot_files
+from girginosvm.features.migration.snapshot_transfer import SnapshotReceiver, snapshot_disks, snapshot_files
 from girginosvm.features.migration.waits import (
     CHECK_INTERVAL_S,
     SILENCE_LIMIT_MIN,
@@ -44,7 +44,7 @@ from girginosvm.features.vm.on_host.load_desired import desired_generation, desi
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import disks_of
-from girginosvm.hypervisor.migration.channel import LOG_SOCKET, SNAPSHOTS_SOCKET
+from girginosvm.hypervisor.migration.channel import DETACHED_SOCKET, LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
 
 # So many VMs arrive on a node at a time, and the others wait. Each needs a process and one of the 64 ports.
@@ -215,12 +215,12 @@ class Arrival:
         )
 
     async def _listen(self, vm: DesiredVm, listeners: contextlib.AsyncExitStack) -> int:
-        """Listen for serial log, snapshots and libvirt until ``listeners`` is closed. Returns the port."""
+        """Listen for serial log, snapshots, disks and libvirt until ``listeners`` is closed. Returns the port."""
         context, row = self._context, self.row
 
         def load(reader: Reader) -> SnapshotFiles:
             paths = new_memory_paths(reader, row, row.generation).values()
-            return snapshot_files(reader, vm, map(context.host_path, paths))
+            return snapshot_files(reader, row, vm, map(context.host_path, paths))
 
         sockets = context.host.migrations.sockets(vm.id, is_target=True)
         log = SerialLogReceiver(sockets[LOG_SOCKET], context.serial_log_path(vm.id))
@@ -234,7 +234,13 @@ class Arrival:
             snapshots = SnapshotReceiver(sockets[SNAPSHOTS_SOCKET], store)
             listeners.push_async_callback(snapshots.close)
             await snapshots.start()
-        channel = await ChannelProcess.start(context, peer=row.source, sockets=sockets, host=context.settings.bind)
+        if not row.is_offline and not any(disk.is_replicated for disk in vm.disks):
+            detached = SnapshotReceiver(sockets[DETACHED_SOCKET], partial(receive_detached_disks, context, files))
+            listeners.push_async_callback(detached.close)
+            await detached.start()
+        channel = await ChannelProcess.start(
+            context, peer=row.source, sockets=sockets, host=context.settings.bind, snapshot_disks=snapshot_disks(files)
+        )
         listeners.push_async_callback(channel.stop)
         return channel.port
 

@@ -31,6 +31,7 @@ class _Disk(msgspec.Struct, frozen=True):
     """A disk on its way. ``snapshots`` has its content in each snapshot that covers it."""
 
     content: Any
+    format: str
     snapshots: dict[str, Any]
 
 
@@ -47,7 +48,7 @@ class FakeMigrations:
         """See ``Migrations``. The path is short, as sockets need it (unix(7))."""
         digest = hashlib.sha256(f"{self._state.path}/{vm}/{is_target}".encode()).hexdigest()[:16]
         path = Path(tempfile.gettempdir()) / f"girginosvm-{digest}"
-        return {"libvirt": str(path), "log": f"{path}-log", "snapshots": f"{path}-snap"}
+        return {"libvirt": str(path), "log": f"{path}-log", "snapshots": f"{path}-snap", "detached": f"{path}-det"}
 
     async def prepare_source(self, vm: str) -> None:
         """See ``Migrations``."""
@@ -99,7 +100,8 @@ class FakeMigrations:
             self._running.pop(vm, None)
 
     async def _copy_disks(self, spec: DiskCopySpec) -> None:
-        used = self._require_disks_to_copy(spec)
+        detached = self._detached_paths(spec)
+        used = self._require_disks_to_copy(spec, detached)
         volumes = self._state.section("volumes")
         for old, new in spec.disks.items():
             size = volumes.get(new.path)
@@ -111,19 +113,25 @@ class FakeMigrations:
                 copies[spec.vm] = True
             try:
                 await self._state.apply_faults("migrations.copy_disks")
-                self._switch_disks(spec, self._require_disks_to_copy(spec))
+                self._switch_disks(spec, self._require_disks_to_copy(spec, detached))
             finally:
                 self._end_copy(spec.vm)
 
     def _switch_disks(self, spec: DiskCopySpec, used: set[str]) -> None:
         """Let the VM use the new disks in place of those in ``used``. Tests may copy their contents first."""
-        self._domains.switch_disks(spec)
+        if any(disk.path in spec.disks for disk in self._domains.used_disks(spec.vm, generation=spec.generation)):
+            self._domains.switch_disks(spec)
 
-    def _require_disks_to_copy(self, spec: DiskCopySpec) -> set[str]:
-        """Return the paths that the VM uses. Raises HostError unless they have the old or the new one of each disk."""
+    def _detached_paths(self, spec: DiskCopySpec) -> set[str]:
+        targets = {disk.target for disk in self._domains.used_disks(spec.vm, generation=spec.generation)}
+        defined = self._domains.definition(spec.vm)
+        return {disk.path for disk in defined.disks if disk.target not in targets} if defined else set()
+
+    def _require_disks_to_copy(self, spec: DiskCopySpec, detached: set[str]) -> set[str]:
+        """Return the paths that the VM has. Raises HostError unless they have the old or the new one of each disk."""
         disks = self._domains.used_disks(spec.vm, generation=spec.generation)
-        used = {disk.path for disk in disks}
-        require_attached_disks(spec.vm, disks, (old for old, new in spec.disks.items() if new.path not in used))
+        used = {disk.path for disk in disks} | detached
+        require_attached_disks(spec.vm, disks, (old for old, new in spec.disks.items() if not {old, new.path} & used))
         return used
 
     def _end_copy(self, vm: str) -> None:
@@ -216,7 +224,11 @@ def _send_disks(state: FakeHostState, files: SnapshotFiles, writer: asyncio.Stre
     """See ``Migrations.send_stopped``."""
     contents, snapshots = state.section("contents"), state.section("snapshots")
     disks = [
-        _Disk(contents.get(path, ""), {name: held[path] for name, held in snapshots.items() if path in held})
+        _Disk(
+            contents.get(path, ""),
+            _format_on_link(files, path),
+            {name: held[path] for name, held in snapshots.items() if path in held and path not in files.converted},
+        )
         for path in _existing_paths(state, files)
     ]
     saved = {
@@ -230,6 +242,8 @@ async def _receive_disks(state: FakeHostState, files: SnapshotFiles, reader: asy
     """See ``Migrations.receive_stopped``."""
     disks, saved = msgspec.json.decode(await reader.readuntil(), type=tuple[list[_Disk], dict[str, dict[str, Any]]])
     for path, disk in zip(_existing_paths(state, files), disks, strict=True):
+        if disk.format != _format_on_link(files, path):
+            raise HostError("disk-copy-failed", f"{path} has arrived in another format")
         with state.edit("contents") as contents:
             contents[path] = disk.content
         with state.edit("snapshots") as snapshots:
@@ -238,6 +252,10 @@ async def _receive_disks(state: FakeHostState, files: SnapshotFiles, reader: asy
     for section, entries in saved.items():
         with state.edit(section) as known:
             known.update(entries)
+
+
+def _format_on_link(files: SnapshotFiles, path: str) -> str:
+    return "raw" if path in files.converted else next(disk.format for disk in files.disks if disk.path == path)
 
 
 def _existing_paths(state: FakeHostState, files: SnapshotFiles) -> list[str]:

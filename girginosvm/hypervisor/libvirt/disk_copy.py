@@ -1,9 +1,9 @@
 """Copies disks of a VM to other volumes of the same host, and lets the VM use the copies.
 
 QEMU's mirror (virDomainBlockCopy) copies the disks of a running VM, and then the guest's newer writes. libvirt knows
-the state of a copy, so another process can continue or cancel it. qemu-img copies the disks of a VM that is off.
-Neither writes blocks of zeros, whatever ``detect_zeroes`` says: libvirt takes that setting from the disk, and all disks
-of girginosvm have it.
+the state of a copy, so another process can continue or cancel it. qemu-img copies the disks of a VM that is off,
+and those that a guest does not have. Neither writes blocks of zeros, whatever ``detect_zeroes`` says: libvirt takes
+that setting from the disk, and all disks of girginosvm have it.
 
 libvirt also writes each switched disk to the persistent definition. That one has to name the old disks until the log
 decides. So it is written again afterwards, and has generation 0 meanwhile: if the host fails then, the VM is defined
@@ -71,6 +71,12 @@ class _Copy(msgspec.Struct, frozen=True):
     is_ready: bool
 
 
+class _Request(DiskCopySpec, frozen=True, kw_only=True):
+    """``detached`` are the disks that the guest lacked at the beginning: it has ejected them, or had no free slot."""
+
+    detached: tuple[DiskSpec, ...]
+
+
 class DiskCopier:
     """Carries out ``Migrations.copy_disks``, with its progress and its cancellation."""
 
@@ -80,8 +86,9 @@ class DiskCopier:
         self._copying: dict[str, asyncio.Task[bool]] = {}  # can be cancelled
         self._percent: dict[str, int] = {}  # of VMs that are off
 
-    async def copy(self, spec: DiskCopySpec) -> None:
+    async def copy(self, request: DiskCopySpec) -> None:
         """See ``Migrations.copy_disks``."""
+        spec = await self._connection.call(f"reading the disks of {request.vm}", partial(_with_detached, request))
         resumes = await self._connection.call(
             f"copying disks of {spec.vm}", lambda connection: _is_to_run(connection, spec)
         )
@@ -123,7 +130,7 @@ class DiskCopier:
                     raise
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
-    async def _copy_until_equal(self, spec: DiskCopySpec) -> bool:
+    async def _copy_until_equal(self, spec: _Request) -> bool:
         """Return True when the disks of the running VM can be switched, False when nothing is left to do."""
         task = self._copying[spec.vm] = asyncio.create_task(self._copy(spec))
         try:
@@ -136,7 +143,8 @@ class DiskCopier:
         finally:
             del self._copying[spec.vm]
 
-    async def _copy(self, spec: DiskCopySpec) -> bool:
+    async def _copy(self, spec: _Request) -> bool:
+        await self._convert(spec, spec.detached)
         begun: set[str] = set()
         while True:
             state = await self._wait_for_call(spec.vm, lambda connection: _continue_copies(connection, spec, begun))
@@ -148,7 +156,7 @@ class DiskCopier:
                 return state is _State.EQUAL
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
-    async def _copy_stopped(self, spec: DiskCopySpec) -> bool:
+    async def _copy_stopped(self, spec: _Request) -> bool:
         """Copy the disks of a VM that is off. qemu-img locks them, so the VM cannot start. Returns False when it was
         started before or after that."""
 
@@ -159,6 +167,10 @@ class DiskCopier:
         is_active, disks = await self._connection.call(f"reading the disks of {spec.vm}", load)
         if is_active:
             return False
+        await self._convert(spec, disks)
+        return await self._connection.call(f"reading the disks of {spec.vm}", load) == (False, disks)
+
+    async def _convert(self, spec: _Request, disks: tuple[DiskSpec, ...]) -> None:
         try:
             for number, disk in enumerate(disks):
                 await convert(
@@ -169,12 +181,11 @@ class DiskCopier:
                 )
         finally:
             self._percent.pop(spec.vm, None)
-        return await self._connection.call(f"reading the disks of {spec.vm}", load) == (False, disks)
 
     def _report_percent(self, vm: str, done: int, total: int, percent: float) -> None:
         self._percent[vm] = int((100 * done + percent) / total)
 
-    async def _switch(self, spec: DiskCopySpec) -> bool:
+    async def _switch(self, spec: _Request) -> bool:
         try:
             return await self._connection.call_separately(
                 f"switching disks of {spec.vm}",
@@ -190,7 +201,15 @@ class DiskCopier:
 # The functions below run in threads of the connection. libvirt-python has no types, so domains are ``Any``.
 
 
-def _is_to_run(connection: Any, spec: DiskCopySpec) -> bool:
+def _with_detached(spec: DiskCopySpec, connection: Any) -> _Request:
+    domain = require_domain(connection, spec.vm)
+    used, defined = (parse_domain(domain.XMLDesc(flag)).disks for flag in (0, libvirt.VIR_DOMAIN_XML_INACTIVE))
+    targets = {disk.target for disk in used}
+    detached = tuple(disk for disk in defined if disk.path in spec.disks and disk.target not in targets)
+    return _Request(**msgspec.structs.asdict(spec), detached=detached)
+
+
+def _is_to_run(connection: Any, spec: _Request) -> bool:
     """Whether the guest has to run after an error: it runs, or a process that was killed has paused it."""
     domain = require_domain(connection, spec.vm)
     require_managed(domain, spec.generation)
@@ -214,15 +233,17 @@ def _copies(domain: Any) -> dict[str, _Copy]:
     return copies
 
 
-def _old_disks(domain: Any, spec: DiskCopySpec) -> tuple[DiskSpec, ...]:
+def _old_disks(domain: Any, spec: _Request) -> tuple[DiskSpec, ...]:
     """Return the disks that the VM still has to exchange."""
     disks = parse_domain(domain.XMLDesc(0)).disks
-    paths = {disk.path for disk in disks}
-    require_attached_disks(domain.name(), disks, (old for old, new in spec.disks.items() if new.path not in paths))
+    paths = {disk.path for disk in (*disks, *spec.detached)}
+    require_attached_disks(
+        domain.name(), disks, (old for old, new in spec.disks.items() if not {old, new.path} & paths)
+    )
     return tuple(disk for disk in disks if disk.path in spec.disks)
 
 
-def _continue_copies(connection: Any, spec: DiskCopySpec, begun: set[str]) -> _State:
+def _continue_copies(connection: Any, spec: _Request, begun: set[str]) -> _State:
     """Begin the copies that are missing. Raises HostError when one of ``begun`` has failed."""
     domain = require_domain(connection, spec.vm)
     require_managed(domain, spec.generation)
@@ -292,7 +313,7 @@ def _progress(connection: Any, vm: str) -> int | None:
     return 100 * sum(copy.get("cur", 0) for copy in copies) // total if total else 0
 
 
-def _switch(connection: Any, spec: DiskCopySpec) -> bool:
+def _switch(connection: Any, spec: _Request) -> bool:
     """Pause the guest and let it use the new disks. Returns False when it was turned off before."""
     domain = require_domain(connection, spec.vm)
     metadata = require_managed(domain, spec.generation)

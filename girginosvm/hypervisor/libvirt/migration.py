@@ -65,6 +65,7 @@ class LibvirtMigrations:
             "libvirt": control if is_target else _control_path(vm, "libvirt"),
             "log": _control_path(vm, "log"),
             "snapshots": _control_path(vm, "snapshots"),
+            "detached": _control_path(vm, "detached"),
             "memory": _socket_path(vm, "memory"),
             "disks": _socket_path(vm, "disks"),
         }

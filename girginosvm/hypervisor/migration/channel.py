@@ -30,11 +30,15 @@ from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.system.child_process import exit_with_parent
 from girginosvm.core.system.tls_without_expiry import ignore_expiry
 from girginosvm.hypervisor import selinux
+from girginosvm.hypervisor.migration.deduplication import deduplicated
 
 PORTS: Final = range(49152, PROBE_PORT)
 LIBVIRT_SOCKET: Final = "libvirt"  # the name of the connection that controls the target's libvirt
 LOG_SOCKET: Final = "log"  # the connection between both agents that carries the serial console log
 SNAPSHOTS_SOCKET: Final = "snapshots"  # likewise
+DETACHED_SOCKET: Final = "detached"  # likewise, for the disks that a running guest does not have
+_DISKS_SOCKET: Final = "disks"
+_DEDUPLICATED: Final = "deduplicated-disks"  # names a connection to that socket which has the frames of deduplication
 _HANDSHAKE_TIMEOUT_S: Final = 10.0
 # As long as libvirt waits for the other libvirt. It also limits how long the target may accept no data at all.
 _DEAD_PEER_S: Final = 30
@@ -47,7 +51,8 @@ _ACCEPT_RETRY_S: Final = 0.1
 
 class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
     """``sockets`` has the Unix socket of each connection, by name. The target has no ``port`` and ``host`` is the
-    address on which it listens; the source connects to both."""
+    address on which it listens; the source connects to both. ``snapshot_disks`` are the disks of a VM whose snapshots
+    are sent before QEMU connects."""
 
     parent: int
     ca: str
@@ -57,6 +62,7 @@ class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
     sockets: dict[str, str]
     host: str
     port: int = 0
+    snapshot_disks: tuple[str, ...] = ()
 
 
 def main() -> int:
@@ -89,11 +95,12 @@ def _listen_for_source(settings: ChannelSettings) -> int:
         with context.wrap_socket(connection, server_side=True) as encrypted:
             if member_from_certificate(encrypted.getpeercert(), settings.cluster) != settings.peer:
                 return
-            path = settings.sockets.get(_read_name(encrypted))
+            name = _read_name(encrypted)
+            path = settings.sockets.get(_DISKS_SOCKET if name == _DEDUPLICATED else name)
             if path is not None:
                 with socket.socket(socket.AF_UNIX) as local:
                     local.connect(path)
-                    _copy_both_ways(local, encrypted)
+                    _carry(name, local, encrypted, settings)
 
     _start_thread(_accept_all, listener, accept)
     return port
@@ -105,7 +112,7 @@ def _listen_for_libvirt(settings: ChannelSettings) -> int:
     for name, path in settings.sockets.items():
         Path(path).unlink(missing_ok=True)
         # QEMU must not reach the target's libvirt, with which it could do anything there.
-        is_for_qemu = name not in (LIBVIRT_SOCKET, LOG_SOCKET, SNAPSHOTS_SOCKET)
+        is_for_qemu = name not in (LIBVIRT_SOCKET, LOG_SOCKET, SNAPSHOTS_SOCKET, DETACHED_SOCKET)
         listener = selinux.create_socket_for_qemu() if is_for_qemu else socket.socket(socket.AF_UNIX)
         os.fchmod(listener.fileno(), stat.S_IRUSR | stat.S_IWUSR)  # the mode that bind() gives the file
         listener.bind(path)
@@ -119,11 +126,20 @@ def _listen_for_libvirt(settings: ChannelSettings) -> int:
             _set_tcp_options(plain)
             with context.wrap_socket(plain) as encrypted, local:
                 if member_from_certificate(encrypted.getpeercert(), settings.cluster) == settings.peer:
-                    encrypted.sendall(f"{name}\n".encode())
-                    _copy_both_ways(local, encrypted)
+                    kind = _DEDUPLICATED if name == _DISKS_SOCKET and settings.snapshot_disks else name
+                    encrypted.sendall(f"{kind}\n".encode())
+                    _carry(kind, local, encrypted, settings)
 
         _start_thread(_accept_all, listener, accept)
     return settings.port
+
+
+def _carry(name: str, local: socket.socket, encrypted: ssl.SSLSocket, settings: ChannelSettings) -> None:
+    if name == _DEDUPLICATED:
+        with deduplicated(local, settings.snapshot_disks, is_target=not settings.port) as frames:
+            _copy_both_ways(frames, encrypted)
+    else:
+        _copy_both_ways(local, encrypted)
 
 
 def _set_tcp_options(connection: socket.socket) -> None:

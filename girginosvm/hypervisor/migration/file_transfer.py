@@ -16,17 +16,32 @@ from typing import Final
 
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.hypervisor.migration.snapshot_clusters import CLUSTER_BYTES, SnapshotClusters
 
 _HEADER: Final = struct.Struct(">QI")
 BLOCK_BYTES: Final = MIB
 
 
-async def send_file(path: str, writer: asyncio.StreamWriter, mib_s: int, on_sent: Callable[[int], None]) -> None:
-    """Send the file up to the size that it has now. ``mib_s``: 0 is no limit. Raises OSError."""
+async def send_file(
+    path: str,
+    writer: asyncio.StreamWriter,
+    mib_s: int,
+    on_sent: Callable[[int], None],
+    *,
+    only_snapshots: bool = False,
+) -> None:
+    """Send the file up to the size that it has now. ``mib_s``: 0 is no limit. Raises OSError.
+
+    With ``only_snapshots``, a qcow2 file gets holes in place of the data that is in none of its snapshots.
+    """
     with open(path, "rb", buffering=0) as file:  # noqa: ASYNC230
         size, started_s, sent_bytes = os.fstat(file.fileno()).st_size, time.monotonic(), 0
-        for offset, length in _blocks(file.fileno(), size):
-            data = await asyncio.to_thread(os.pread, file.fileno(), length, offset)
+        blocks = _blocks(file.fileno(), size)
+        if only_snapshots:
+            marks = await asyncio.to_thread(lambda: SnapshotClusters(file.fileno()).outside_snapshots())
+            blocks = _without_clusters(blocks, marks)
+        while block := await asyncio.to_thread(_read_next, file.fileno(), blocks):
+            offset, data = block
             writer.write(_HEADER.pack(offset, len(data)) + data)
             await writer.drain()
             sent_bytes += len(data)
@@ -35,6 +50,24 @@ async def send_file(path: str, writer: asyncio.StreamWriter, mib_s: int, on_sent
                 await asyncio.sleep(started_s + sent_bytes / (mib_s * MIB) - time.monotonic())
     writer.write(_HEADER.pack(size, 0))
     await writer.drain()
+
+
+def _read_next(descriptor: int, blocks: Iterator[tuple[int, int]]) -> tuple[int, bytes] | None:
+    offset, length = next(blocks, (0, 0))
+    return (offset, os.pread(descriptor, length, offset)) if length else None
+
+
+def _without_clusters(blocks: Iterator[tuple[int, int]], marks: bytearray) -> Iterator[tuple[int, int]]:
+    """Yield offset and length of the parts of the blocks that lie outside the marked clusters."""
+    for offset, length in blocks:
+        start, end = offset, offset + length
+        for cluster in range(start // CLUSTER_BYTES, min(len(marks), -(-end // CLUSTER_BYTES))):
+            if marks[cluster]:
+                if start < cluster * CLUSTER_BYTES:
+                    yield start, cluster * CLUSTER_BYTES - start
+                start = (cluster + 1) * CLUSTER_BYTES
+        if start < end:
+            yield start, end - start
 
 
 def _blocks(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
@@ -76,16 +109,37 @@ async def send_volume(path: str, writer: asyncio.StreamWriter, mib_s: int, on_re
     """Send a block device without its blocks of zeros, since it shows no holes. Raises OSError."""
     with open(path, "rb", buffering=0) as file:  # noqa: ASYNC230
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # QEMU writes past the cache
-        offset = 0
-        while data := await asyncio.to_thread(file.read, BLOCK_BYTES):
-            if data != bytes(len(data)):
-                writer.write(_HEADER.pack(offset, len(data)) + data)
-                await writer.drain()
-                if mib_s:
-                    await asyncio.sleep(len(data) / (mib_s * MIB))
-            offset += len(data)
-            on_read(len(data))
-    writer.write(_HEADER.pack(offset, 0))
+        size = file.seek(0, os.SEEK_END)
+        await send_blocks(_volume_blocks(file.fileno()), size, writer, mib_s, on_read)
+
+
+def _volume_blocks(descriptor: int) -> Iterator[tuple[int, bytes]]:
+    offset = 0
+    while data := os.pread(descriptor, BLOCK_BYTES, offset):
+        yield offset, data
+        offset += len(data)
+
+
+async def send_blocks(
+    blocks: Iterator[tuple[int, bytes]],
+    size: int,
+    writer: asyncio.StreamWriter,
+    mib_s: int,
+    on_read: Callable[[int], None],
+) -> None:
+    """Send a volume without its zeros. ``blocks`` yields offsets and data in order, and is run in a thread."""
+    done = 0
+    while block := await asyncio.to_thread(lambda: next(blocks, None)):
+        offset, data = block
+        if data != bytes(len(data)):
+            writer.write(_HEADER.pack(offset, len(data)) + data)
+            await writer.drain()
+            if mib_s:
+                await asyncio.sleep(len(data) / (mib_s * MIB))
+        on_read(offset + len(data) - done)
+        done = offset + len(data)
+    on_read(size - done)
+    writer.write(_HEADER.pack(size, 0))
     await writer.drain()
 
 
@@ -102,11 +156,16 @@ async def receive_volume(path: str, reader: asyncio.StreamReader) -> None:
             file.write(data)
             file.flush()
 
-        while True:
-            offset, length = _HEADER.unpack(await reader.readexactly(_HEADER.size))
-            if offset + length > size:
-                raise OSError(errno.ENOSPC, "the new volume is smaller than the original", path)
-            if not length:
-                break
-            await asyncio.to_thread(write, offset, await reader.readexactly(length))
+        await receive_blocks(reader, write, size)
         await asyncio.to_thread(os.fsync, file.fileno())
+
+
+async def receive_blocks(reader: asyncio.StreamReader, write: Callable[[int, bytes], None], size: int) -> None:
+    """Call ``write`` in a thread for each block of a volume. Raises OSError if that is larger than ``size``."""
+    while True:
+        offset, length = _HEADER.unpack(await reader.readexactly(_HEADER.size))
+        if offset + length > size:
+            raise OSError(errno.ENOSPC, "the new volume is smaller than the original")
+        if not length:
+            return
+        await asyncio.to_thread(write, offset, await reader.readexactly(length))

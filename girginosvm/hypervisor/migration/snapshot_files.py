@@ -29,7 +29,8 @@ async def send_files(
         on_progress(min(100, 100 * sent_bytes // total_bytes))
 
     for path in paths:
-        sending = asyncio.create_task(send_file(path, writer, files.bandwidth_mib_s, count))
+        is_disk = path not in files.memory_paths
+        sending = asyncio.create_task(send_file(path, writer, files.bandwidth_mib_s, count, only_snapshots=is_disk))
         answering = asyncio.create_task(reader.readline())  # an error arrives before the end of the file
         try:
             await asyncio.wait((sending, answering), return_when=asyncio.FIRST_COMPLETED)

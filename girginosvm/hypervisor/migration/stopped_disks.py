@@ -1,6 +1,7 @@
 """Sends and receives the disks and the saved memory of a VM that is off, byte for byte and each block once.
 
-The blocks are those of ``file_transfer``. A qcow2 file brings its snapshots along.
+The blocks are those of ``file_transfer``. A qcow2 file brings its snapshots along. A disk that gets another format
+travels as a raw volume.
 """
 
 from __future__ import annotations
@@ -14,13 +15,15 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.hypervisor.migration.conversion import receive_from_volume, send_as_volume
 from girginosvm.hypervisor.migration.file_transfer import receive_file, receive_volume, send_file, send_volume
 from girginosvm.hypervisor.storage import qemu_img
 
 
 async def send_disks(files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]) -> None:
     """See ``Migrations.send_stopped``."""
-    volumes = {disk.path: disk.size_bytes for disk in files.disks if disk.format == "raw"}
+    raw = {disk.path for disk in files.disks if disk.format == "raw"}
+    volumes = {disk.path: disk.size_bytes for disk in files.disks if disk.path in raw | files.converted}
     paths = (*(disk.path for disk in files.disks), *files.memory_paths)
     total_bytes, done_bytes = max(1, sum(volumes.get(path) or os.stat(path).st_blocks * 512 for path in paths)), 0
 
@@ -31,7 +34,8 @@ async def send_disks(files: SnapshotFiles, writer: asyncio.StreamWriter, on_prog
 
     before = _change_times(paths)
     for path in paths:
-        await (send_volume if path in volumes else send_file)(path, writer, files.bandwidth_mib_s, count)
+        send = send_volume if path in raw else send_as_volume if path in volumes else send_file
+        await send(path, writer, files.bandwidth_mib_s, count)
     if _change_times(paths) != before:
         raise HostError("disk-copy-failed", "another program has written to a disk while it was copied")
 
@@ -46,6 +50,8 @@ async def receive_disks(files: SnapshotFiles, reader: asyncio.StreamReader) -> N
     for disk in files.disks:
         if disk.format == "raw":
             await receive_volume(disk.path, reader)
+        elif disk.path in files.converted:
+            await receive_from_volume(disk, reader)
         else:
             await receive_file(disk.path, reader)
             await _adapt_to_host(disk)

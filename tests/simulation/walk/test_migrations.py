@@ -74,20 +74,18 @@ def guests(run):
 
 
 @each_move
-@pytest.mark.parametrize("moment", ["before", "during"])
-def test_disk_that_the_guest_has_ejected_keeps_its_data(fields, copy, moment):
+def test_disk_that_is_ejected_during_its_copy_moves_at_the_next_attempt(fields, copy):
     async def sequence(run):
         await add_data_disk(run)
         with held(run, "h1", copy) as calls:
             assert await run.do("MigrateVm", vm="web", **fields) == ""
-            await until(run, lambda: calls or moment == "before")
+            await until(run, lambda: calls)
             await run.do("eject_disk", vm="web", number=1)
         assert "has ejected the disk" in (await failure(run)).detail
         await run.settle()
-        assert await run.do("MigrateVm", vm="web", **fields) == "migration-unsupported"
-        await step(run, "RebootVm", vm="web", force=True)
         await step(run, "MigrateVm", vm="web", **fields)
-        assert last_move(run).state == "done"
+        assert (last_move(run).state, run.find_vm("web").restart_needed) == ("done", True)
+        await step(run, "RebootVm", vm="web", force=True)
 
     run_sequence(sequence)
 

@@ -14,18 +14,21 @@ from girginosvm.hypervisor.storage import qemu_img
 CONTENT = b"QFI\xfb" + bytes(3 * MIB) + b"marker"
 
 
-def files(path):
+def files(path, other):
     disk = VolumeSpec(path=str(path), format=path.suffix[1:], size_bytes=len(CONTENT))
-    return SnapshotFiles(ids=(), disks=(disk,), memory_paths=())
+    converted = frozenset(() if path.suffix == other.suffix else (str(path),))
+    return SnapshotFiles(ids=(), disks=(disk,), memory_paths=(), converted=converted)
 
 
 async def copy(old, new, *, end=None):
     """Copy a disk over a connection that breaks at byte ``end``, and return the number of bytes that were sent."""
     sent, reader = bytearray(), asyncio.StreamReader()
-    await send_disks(files(old), SimpleNamespace(write=sent.extend, drain=lambda: asyncio.sleep(0)), lambda _: None)
+    await send_disks(
+        files(old, new), SimpleNamespace(write=sent.extend, drain=lambda: asyncio.sleep(0)), lambda _: None
+    )
     reader.feed_data(sent[:end])
     reader.feed_eof()
-    await receive_disks(files(new), reader)
+    await receive_disks(files(new, old), reader)
     return len(sent)
 
 
@@ -50,3 +53,16 @@ async def test_file_keeps_its_snapshots_and_loses_the_bitmaps_of_backups(tmp_pat
     await copy(old, new)
     assert await qemu_img.list_snapshots(str(new)) == ["first"]
     assert "bitmaps" not in (await qemu_img.describe(str(new), "qcow2"))["format-specific"]["data"]
+
+
+async def test_volume_becomes_a_file_and_a_linked_clone_of_that_a_volume(tmp_path):
+    old, image, clone, new = (tmp_path / name for name in ("old.raw", "image.qcow2", "clone.qcow2", "new.raw"))
+    old.write_bytes(CONTENT.ljust(4 * MIB, b"\0"))
+    new.write_bytes(bytes(4 * MIB))
+    await qemu_img.change_disk("create", "-f", "qcow2", str(image), "4M")
+    with pytest.raises(EOFError):
+        await copy(old, image, end=MIB)
+    await copy(old, image)
+    await qemu_img.change_disk("create", "-f", "qcow2", "-b", str(image), "-F", "qcow2", str(clone))
+    assert await copy(clone, new) < 3 * MIB
+    assert new.read_bytes() == old.read_bytes()

@@ -67,6 +67,16 @@ def test_maintenance_says_first_what_happens_and_then_shows_it(open_page: Any, d
     expect(page.locator("tbody th")).to_have_text(["db", "web", "old"])
 
 
+def test_vm_that_is_off_or_waits_says_why(open_page: Any, daemon: Any) -> None:
+    nodes = daemon.fake.rows["nodes"]
+    nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)
+    busy = vm("web", "waiting", cause={"code": "vm-busy", "detail": "vm.snapshot has not ended"})
+    show(daemon, busy, vm("old", "stays", code="vm-off", cause={"code": "migration-unsupported", "detail": ""}))
+    page = open_page("#/nodes/n2/evacuation")
+    expect(line(page, "web")).to_contain_text("vm.snapshot has not ended")
+    expect(line(page, "old")).to_contain_text("It was adopted")
+
+
 def test_vm_is_followed_until_host_can_be_switched_off(open_page: Any, daemon: Any) -> None:
     nodes = daemon.fake.rows["nodes"]
     nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)

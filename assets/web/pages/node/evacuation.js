@@ -124,7 +124,7 @@ function detail(vm, migration, isOver) {
     ];
   // The state of a VM that is off says it already, unless something keeps it from moving.
   const isOnlyOff = vm.state === "stays" && vm.code === "vm-off" && !vm.reasons.length && !vm.retry_at;
-  if (vm.code && !isOnlyOff) {
+  if (vm.cause || (vm.code && !isOnlyOff)) {
     const [reason, more] = whyNot(vm);
     return [reason, more && [" ", h("span", { class: "muted" }, more)]];
   }

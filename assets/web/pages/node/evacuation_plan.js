@@ -1,7 +1,7 @@
 // What an evacuation will do, for the dialogs that begin or end it, and why VMs stay where they are.
 import { h } from "../../components/dom.js";
 import { get } from "../../http.js";
-import { errorText, findText, number, t, timeOfDay, translate } from "../../i18n.js";
+import { errorText, findText, number, t, timeOfDay, translate, translateMessage } from "../../i18n.js";
 
 const MAX_VMS = 8;
 const MAX_NODES = 3;
@@ -31,10 +31,17 @@ function nodeReasons(reasons) {
   return `${texts.join("; ")}${reasons.length > MAX_NODES ? "; …" : "."}`;
 }
 
+/** The cause for a VM that waits, is off or is paused. The short texts fit only one that no other node takes. */
+function causeText({ cause, code }) {
+  const isRefused = code && cause.code !== code;
+  if (isRefused) return findText(`stays.${cause.code}`) ?? errorText(cause);
+  return translateMessage(cause.detail_said) ?? cause.detail;
+}
+
 /** Why a VM does not move, and what to do next: [a sentence, further sentences]. */
 export function whyNot(vm) {
-  const reason = findText(`stays.${vm.code}`) ?? errorText(vm);
-  const advice = vm.state === "stays" && vm.code === "vm-off" ? "" : findText(`stays.next.${vm.code}`);
+  const reason = vm.cause ? causeText(vm) : findText(`stays.${vm.code}`) ?? errorText(vm);
+  const advice = vm.cause || (vm.state === "stays" && vm.code === "vm-off") ? "" : findText(`stays.next.${vm.code}`);
   const next = vm.retry_at
     ? t("stays.retry", { time: timeOfDay(Date.parse(vm.retry_at)) })
     : advice ?? (isStuck(vm) ? t("stays.next") : "");

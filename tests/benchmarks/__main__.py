@@ -2,7 +2,7 @@
 some of them.
 
 The nodes use fake hosts, so the platform is measured and not the guests. Only `boot`, `login`, `snapshot`, `move`,
-`failover`, `warm`, `backup` and `update` start real VMs.
+`transfer`, `failover`, `warm`, `backup` and `update` start real VMs.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from tests.benchmarks import (
     center_backup,
     cluster_load,
     compiled_build,
+    disk_transfer,
     failover,
     firewall,
     frozen_guest,
@@ -65,6 +66,7 @@ BENCHMARKS = {
     "warm": "warm takeovers of 50 VMs, beside cold starts",
     "firewall": "packets through the filters beside a plain bridge; changed rules; a large security group",
     "move": "live migration of a real VM, beside virsh migrate; evacuation of a host",
+    "transfer": "a stopped VM's move, beside qemu-img convert; bytes on the link for a VM with snapshots",
     "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs; a frozen guest",
     "update": "an update of three hosts, beside the same by hand; a failed update; the alert for a lost node",
 }
@@ -108,6 +110,7 @@ def main() -> int:
             ("snapshot", vm_changes),
             ("drbd", replicated_disk),
             ("move", migration),
+            ("transfer", disk_transfer),
             ("failover", failover),
             ("warm", warm_standby),
             ("firewall", firewall),

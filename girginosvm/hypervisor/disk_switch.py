@@ -34,7 +34,7 @@ def require_attached_disks(name: str, used: tuple[DiskSpec, ...], paths: Iterabl
     QEMU copies only those. A guest can eject a disk, whose new volume would then stay empty."""
     if missing := sorted(set(paths) - {disk.path for disk in used}):
         detail = phrase(
-            "the guest of {name} has ejected the disk {path}, so it cannot be copied; reboot the VM first",
+            "the guest of {name} has ejected the disk {path}, so it cannot be copied; try again",
             name=name,
             path=missing[0],
         )

@@ -171,7 +171,7 @@ class Migrations(Protocol):
         ...
 
     async def receive_stopped(self, files: SnapshotFiles, reader: asyncio.StreamReader) -> None:
-        """Write what ``send_stopped`` sends into new volumes of the same formats, and flush them.
+        """Write what ``send_stopped`` sends into new volumes, and flush them.
 
         Raises HostError or OSError, or EOFError if the connection ends early.
         """
@@ -182,7 +182,8 @@ class Migrations(Protocol):
         the copy is complete. It is then paused, and neither disk changes until it is resumed. After an
         error it runs with the old disks as before. Raises PreconditionFailed when this host has a newer generation.
 
-        Returns at once when the VM uses the new disks already."""
+        A disk that the guest does not have is copied like that of a VM that is off. Those that the VM has exchanged
+        already are not copied again."""
         ...
 
     async def progress(self, vm: str) -> int | None:

@@ -22,6 +22,7 @@ DRIVER_FILES = (
     "hypervisor/guest_probe/",
     "hypervisor/warm_standby/",
     "hypervisor/lease/",
+    "hypervisor/migration/conversion.py",
     "hypervisor/migration/file_transfer.py",
     "hypervisor/migration/snapshot_files.py",
     "hypervisor/migration/stopped_disks.py",

@@ -50,8 +50,8 @@ WITH_SNAPSHOT = "to-lvm move-pool replicate rebuild"
 KINDS = {
     "linked-clone": Kind(),
     "full-clone": Kind({"full_copy": True}),
-    "stopped": Kind({"start": False}, refused="to-lvm"),
-    "guest-shut-down": Kind(refused="to-lvm"),
+    "stopped": Kind({"start": False}),
+    "guest-shut-down": Kind(),
     "two-pools": Kind(request=("disks", {"size_gb": 1, "pool": "third"})),
     "thick": Kind({"pool": "thick"}, refused="snapshot clone"),
     "thin": Kind({"pool": "thin"}, refused="snapshot clone"),

@@ -16,7 +16,8 @@ from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.image.commands import RecordImage, RemoveImage
-from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.migration.commands import MigrateVm, MoveDisk
+from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
 from girginosvm.features.snapshot.clone import CloneVm
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
@@ -95,11 +96,20 @@ def _record_devices(log: LogRecorder, vm: str) -> None:
     _do(log, AddDisk(vm=vm, size_gb=1))
     _do(log, GrowDisk(vm=vm, number=1, size_gb=2))
     log.expect_refusal("disk-too-small", GrowDisk(vm=vm, number=1, size_gb=1))
+    _record_disk_move(log, vm)
     log.expect_refusal("disk-unsupported", DetachDisk(vm=vm, number=0))
     _do(log, DetachDisk(vm=vm, number=1, purge=True))
     _do(log, AddInterface(vm=vm, network=log.id("network", "default")))
     _do(log, RemoveInterface(vm=vm, number=1))
     log.expect_refusal("interface-missing", RemoveInterface(vm=vm, number=1))
+
+
+def _record_disk_move(log: LogRecorder, vm: str) -> None:
+    (row,) = log.engine.rows("SELECT generation FROM vm WHERE id = ?", vm)
+    log.run(MoveDisk(vm=vm, number=1, pool=log.id("pool", "fast")))
+    log.run(CompleteMigration(vm=vm, node=NODE, generation=row["generation"]))
+    settle(log, vm)
+    log.run(ReportLeftover(vm=vm, node=NODE, generation=row["generation"]))
 
 
 def _record_repairs(log: LogRecorder, vm: str) -> None:

@@ -44,6 +44,7 @@ class SnapshotFiles(msgspec.Struct, frozen=True, kw_only=True):
     memory_paths: tuple[str, ...]
     bandwidth_mib_s: int = 0  # 0: no limit
     absent: frozenset[tuple[str, str]] = frozenset()  # a snapshot, and the path of a disk that was added after it
+    converted: frozenset[str] = frozenset()  # the paths of the disks that have another format on the other host
 
     def ids_in(self, disk: VolumeSpec) -> tuple[str, ...]:
         """Return the snapshots that a disk must have."""

@@ -54,6 +54,8 @@ MESSAGES: Final = {
     "step.copying": "copying disks and memory to {node}",
     "step.handover": "handing the replicated disks over to {node}",
     "step.arrived": "the VM continues on {node}",
+    "step.copying-stopped": "copying disks to {node}",
+    "step.arrived-stopped": "the VM has arrived on {node}",
     "step.copying-disks": "copying the disks",
     "step.host-shutdown": "the host is shutting its guests down; they start again after its boot",
     "step.replica": "waiting until this node may write to the replicated disks",

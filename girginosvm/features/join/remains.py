@@ -52,7 +52,9 @@ def _arriving(reader: Reader, node: str) -> Iterator[tuple[str, LeftoverDisk]]:
         (node,),
     ):
         name = get_vm(reader, row.vm).name
-        for old, new in zip(disks_of(reader, row.vm), new_disks(reader, row, row.generation), strict=True):
+        present = {disk.n: disk for disk in disks_of(reader, row.vm)}
+        for new in new_disks(reader, row, row.generation):
+            old = present[new.number]
             if not new.is_replicated:
                 image = "" if old.full_copy or new.format == "raw" or row.source == node else old.image
                 yield name, LeftoverDisk(new.path, new.pool, new.size_bytes, image)

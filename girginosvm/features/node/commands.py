@@ -250,9 +250,14 @@ class BeginMaintenance(Command, frozen=True, kw_only=True):
             return f"node {name} has no VMs"
         if moves:
             return (
-                f"the running VMs on node {name} move to other nodes; to follow it: girginosvm node evacuation {name}"
+                f"{_moving_vms(tx)} on node {name} move to other nodes; to follow it: girginosvm node evacuation {name}"
             )
         return f"the VMs on node {name} are not migrated, and stop when you shut it down: {few_names}"
+
+
+@since(level=3, before=legacy.moving_vms)
+def _moving_vms(tx: Tx) -> str:
+    return "the VMs"
 
 
 @action(

@@ -10,6 +10,11 @@ if TYPE_CHECKING:
     from girginosvm.features.node.commands import BeginMaintenance
 
 
+def moving_vms(tx: Tx) -> str:
+    """Name the VMs that a maintenance moves below level 3, where those that are off stay."""
+    return "the running VMs"
+
+
 def leave_vms(command: BeginMaintenance, tx: Tx, name: str, count: int, few_names: str) -> str:
     """Leave the VMs on a node in maintenance, and say so in the words of release 0.1.0, since answers are stored."""
     if not count:

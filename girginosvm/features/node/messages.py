@@ -55,6 +55,7 @@ MESSAGES: Final = {
     "more-numa-node-full": "other nodes without a NUMA node that is large enough: {count}",
     "network-faulty": "cannot set up network {network}: {why}",
     "network-no-link": "has no link in network {network}",
+    "address-taken": "has another VM with the address {address}",
     "network-elsewhere": "does not have network {network}",
     "more-network-unavailable": "other nodes without the network: {count}",
     "pool-unknown": "has not reported storage pool {pool} yet",

@@ -21,6 +21,7 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.vm import rows
 from girginosvm.features.vm.records import Disk, StoredTask, Vm
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 TaskResult = dict[str, int | str]
@@ -103,7 +104,7 @@ def get_idle_vm(tx: Tx, vm: str) -> Vm:
     return row
 
 
-def require_no_task(tx: Tx, row: Vm) -> None:
+def require_no_task(tx: Reader | Tx, row: Vm) -> None:
     """Raise Unavailable ``vm-busy`` if the VM has a task that has not ended."""
     if kind := tx.value("SELECT kind FROM vm_task WHERE vm = ?", (row.id,)):
         raise _busy(row, kind)

@@ -54,7 +54,9 @@ def load_library() -> ctypes.CDLL:
     try:
         library = ctypes.CDLL("libnbd.so.0")
     except OSError as error:
-        raise HostError("program-missing", phrase("backups of VMs need libnbd; install the package libnbd")) from error
+        raise HostError(
+            "program-missing", phrase("backups and conversions of disks need libnbd; install the package libnbd")
+        ) from error
     for name, (result, *arguments) in _FUNCTIONS.items():
         function = getattr(library, name)
         function.restype, function.argtypes = result, arguments

@@ -125,6 +125,11 @@ def _migrate_vm(c):
     return {"vm": vm.name} | c.one({}, {}, other, {"pool": c.pool()}, other | {"pool": c.pool()})
 
 
+def _move_disk(c):
+    vm = c.suitable_vm(is_plain)
+    return {"vm": vm.name, "number": c.one(*vm.disks).number, "pool": c.pool()}
+
+
 def _eject_disk(c):
     vm = c.vm(lambda vm: is_own(c, vm) and runs(c, vm))
     return {"vm": vm.name, "number": c.one(*vm.disks).number}
@@ -276,6 +281,7 @@ COMMANDS = {
     "AddPlan": (0.5, lambda c: {"name": c.name(c.one("vds-", "vps-")), "vcpu": 1, "memory_mb": 1024}),
     "RemovePlan": (0.5, lambda c: {"plan": c.item("ListPlans", lambda plan: plan.name[-1].isdigit()).name}),
     "MigrateVm": (8, _migrate_vm),
+    "MoveDisk": (3, _move_disk),
     "CancelMigration": (
         15,
         lambda c: {"vm": _running_operation(c, "vm.migrate", "vm.move-disks", "vm.replicate").subject_name},

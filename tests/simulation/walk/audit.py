@@ -45,7 +45,13 @@ _EVENTS_AFTER_RESTORE = {"vm.replicas-asked", "vm.replicated", "vm.restore-unrep
 # These name whoever the event before them has named: a user, or a node that evacuates itself or cleans up.
 _BEGINNINGS = {
     "vm.migrated": ("vm.migration-asked",),
-    "vm.migration-failed": ("vm.migration-asked", "vm.disks-move-asked", "vm.replicas-asked", "vm.unreplicate-asked"),
+    "vm.migration-failed": (
+        "vm.migration-asked",
+        "vm.disks-move-asked",
+        "vm.disk-move-asked",
+        "vm.replicas-asked",
+        "vm.unreplicate-asked",
+    ),
     "vm.gone": ("vm.destroying",),
     "vm.destroyed": ("vm.destroying",),
     "disk.deleted": ("disk.delete-asked",),

@@ -205,7 +205,7 @@ class Channels:
     def __init__(self):
         self._targets = []
 
-    async def start(self, context, *, peer, sockets, host, port=0):
+    async def start(self, context, *, peer, sockets, host, port=0, snapshot_disks=()):
         require_alive()
         if port:
             target = self._targets[port - 1]

@@ -65,6 +65,7 @@ WORK = {
     "deletion that keeps the disks": _work(_DISK, _web("DestroyVm", force=True), needs="big"),
     "new disk": _work(_DISK, needs="big"),
     "larger disk": _work(_web("GrowDisk", size_gb=15)),
+    "move of one disk": _work(_DISK, _web("MoveDisk", pool="big"), needs="big"),
     "removal of a disk": _work(_DISK, _web("DetachDisk", number=1, purge=True), needs="big"),
     "deletion of a retained disk": _work(_DISK, _web("DetachDisk", number=1), ("DeleteDisk", {}), needs="big"),
     "new interface": _work(_web("AddInterface", network="private"), needs="private"),

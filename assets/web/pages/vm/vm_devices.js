@@ -1,6 +1,7 @@
 // Buttons that add, enlarge and remove the disks and network interfaces of a VM.
 import { number, t } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
+import { moveDiskButton } from "./disk_move.js";
 import { changeButton, described, vmDialog } from "./vm_dialog.js";
 
 /** A button is an empty text if the user lacks its permission. The tab says why one is disabled. */
@@ -28,6 +29,7 @@ export function diskButtons(vm, disk) {
   const remove = () => vmDialog(vm, "DetachDisk", "disk-detach", { ...options, danger: true, name: vm.name });
   return [
     disabledIf(isReplicatedOnLvm(disk), changeButton(t("disk-grow"), "vm.change", enlarge, label)),
+    moveDiskButton(vm, disk),
     disk.number > 0 && changeButton(t("device.remove"), "vm.change", remove, label),
   ];
 }

@@ -7,36 +7,64 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.migration.disks import moving_snapshots
+from girginosvm.features.migration import legacy
+from girginosvm.features.migration.disks import moving_snapshots, new_disks
 from girginosvm.features.migration.records import Migration
 from girginosvm.features.snapshot.changed_disks import disks_inside
 from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.records import disks_of
 from girginosvm.hypervisor.vm_drivers import Snapshots
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 
-def snapshot_files(
-    reader: Reader, row: Migration, vm: DesiredVm, memory_paths: Iterable[str], mib_s: int = 0
-) -> SnapshotFiles:
+def snapshot_files(reader: Reader, row: Migration, vm: DesiredVm, memory_paths: Iterable[str]) -> SnapshotFiles:
     """Describe the files that hold the snapshots of a VM. The disks of ``vm`` must have their paths on this node."""
     disks = tuple(
         VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
         for d in vm.disks
-        if d.format == "qcow2" or row.is_offline
     )
     ids = tuple(snapshot.id for snapshot in moving_snapshots(reader, row))
     inside = {each: disks_inside(reader, vm.id, each) for each in ids}
     absent = frozenset((each, disk.path) for each in ids for disk in vm.disks if disk.number not in inside[each])
-    return SnapshotFiles(ids=ids, absent=absent, disks=disks, memory_paths=tuple(memory_paths), bandwidth_mib_s=mib_s)
+    formats = {disk.number: disk.format for disk in new_disks(reader, row, row.generation)}
+    return SnapshotFiles(
+        ids=ids,
+        absent=absent,
+        disks=disks,
+        memory_paths=tuple(memory_paths),
+        bandwidth_mib_s=row.bandwidth_mib_s,
+        converted=frozenset(vm.disk(old.n).path for old in disks_of(reader, vm.id) if old.format != formats[old.n]),
+    )
+
+
+@since(level=3, before=legacy.disks_to_deduplicate)
+def disks_to_deduplicate(reader: Reader, files: SnapshotFiles) -> tuple[str, ...]:
+    """Return the ``snapshot_disks`` of the source's channel."""
+    return snapshot_disks(files)
+
+
+def without_raw_disks(files: SnapshotFiles) -> SnapshotFiles:
+    """Leave out the disks that are raw on either node. Nothing of them is sent before a live migration."""
+    return replace(files, disks=tuple(disk for disk in files.disks if disk.path in snapshot_disks(files)))
+
+
+def snapshot_disks(files: SnapshotFiles) -> tuple[str, ...]:
+    """Return the paths of the disks whose snapshots are at the same offsets on both nodes."""
+    return tuple(
+        disk.path for disk in files.disks if disk.format == "qcow2" and disk.path not in files.converted and files.ids
+    )
 
 
 class SnapshotReceiver:
-    """Receives the snapshots of a VM on the target, or all files of one that is off.
+    """Receives the snapshots of a VM on the target, its detached disks, or all files of one that is off.
 
     It accepts only one connection, because later the guest's data is in the same files.
     """
@@ -83,6 +111,6 @@ async def send_snapshots(
     try:
         reader, writer = await asyncio.open_unix_connection(socket)
         with contextlib.closing(writer):
-            await driver.send(files, reader, writer, on_progress)
+            await driver.send(without_raw_disks(files), reader, writer, on_progress)
     except OSError as error:
         raise HostError("channel-failed", phrase("cannot send the snapshots: {reason}", reason=error)) from error

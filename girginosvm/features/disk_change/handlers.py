@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import message
@@ -54,13 +55,20 @@ async def prepare(work: TaskContext, task: TwoNodeTask) -> None:
             now_ms = work.node.clock.monotonic_ms()
             if parts != before:
                 fill_s = _FILL_TIMEOUT_S + parts[0].size_bytes // _MIN_BYTES_PER_S
-                is_filling = "create" not in (steps := {part.step for part in parts}) and "creating" in steps
-                before, deadline_ms = parts, now_ms + 1000 * (fill_s if is_filling else _STEP_TIMEOUT_S)
+                before, deadline_ms = parts, now_ms + 1000 * (fill_s if _is_filling(parts) else _STEP_TIMEOUT_S)
             elif now_ms > deadline_ms:
                 raise HostError("replica-not-ready", phrase("the two nodes have not prepared the disk in time"))
             await asyncio.sleep(_POLL_S)
     if (replica := await _observe(work)) is None or not replica.is_in_sync:
         raise HostError("replica-not-ready", phrase("the other copy of its disks is not connected, or not up to date"))
+
+
+def _is_filling(parts: list[DiskChange]) -> bool:
+    """Return whether the nodes write a new volume, or the zeros with which a logical volume is extended."""
+    steps = {part.step for part in parts}
+    if "extend" in steps:
+        return bool(lvm_names(parts[0].backing)[0])
+    return "creating" in steps and "create" not in steps
 
 
 def _load_parts(work: TaskContext, reader: Reader) -> list[DiskChange]:

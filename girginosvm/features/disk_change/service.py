@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, Unavailable
-from girginosvm.core.host.pool_paths import disk_path
+from girginosvm.core.host.pool_paths import disk_path, lvm_names
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.disk_change.records import DiskChange, parts_of
 from girginosvm.features.image import service as images
@@ -70,12 +70,16 @@ def begin_new_disk(tx: Tx, vm: Vm, number: int, *, pool: str, size_bytes: int, i
 
 
 def begin_growth(tx: Tx, vm: Vm, number: int, size_bytes: int) -> None:
-    """Let the standby node make room for a larger disk. Nothing is to be done for a disk that has the size already."""
+    """Let the nodes make room for a larger disk. Nothing is to be done for a disk that has the size already.
+
+    The VM's node extends a file at the last moment. On LVM that can fail or take long, so it is done beforehand.
+    """
     disk = replica_disks.get_disk(tx, vm.id, number)
     added_bytes, larger = size_bytes - disk.size_bytes, msgspec.structs.replace(disk, size_bytes=size_bytes)
     for node in replicas.replica_nodes(tx, vm.id) if added_bytes else ():
         require_space(tx, node, disk.pool, added_bytes)
-        _insert(tx, vm, node, larger, step="extended" if node == vm.node else "extend", booked_bytes=added_bytes)
+        step = "extend" if node != vm.node or lvm_names(disk.backing)[0] else "extended"
+        _insert(tx, vm, node, larger, step=step, booked_bytes=added_bytes)
 
 
 def are_prepared(parts: list[DiskChange]) -> bool:

@@ -12,10 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.hypervisor.drbd import logical_volumes
 from girginosvm.hypervisor.process import run, run_checked
+from girginosvm.hypervisor.storage import lvm
 
 _SUPERBLOCK_BYTES: Final = 4096  # the last block of the metadata
 _MAGIC: Final = b"\x83\x74\x02"  # at byte 60; the fourth byte is the version
@@ -55,7 +58,10 @@ async def detach(disk: ReplicaDisk) -> None:
 
 
 async def extend(disk: ReplicaDisk) -> None:
-    """Extend a raw file that is too small for the disk, while DRBD uses it. A block device stays as it is."""
+    """Extend a volume that is too small for the disk, while DRBD uses it."""
+    if lvm_names(disk.backing)[0]:
+        await logical_volumes.extend(disk.backing, backing_bytes(disk.size_bytes))
+        return
     device = "" if disk.backing.startswith("/dev/") else await _find_loop_device(disk.backing)
     if not device:
         return
@@ -68,7 +74,11 @@ async def extend(disk: ReplicaDisk) -> None:
 
 
 async def find_end(disk: ReplicaDisk) -> None:
-    """Do ``restore_end`` for a raw file that has kept its loop device. DRBD must not be using it."""
+    """Undo an extension of a logical volume, or of a raw file that has kept its loop device, as ``restore_end``
+    describes it. DRBD must not be using the volume."""
+    if lvm_names(disk.backing)[0]:
+        await _restore_end_on_lvm(disk.backing)
+        return
     device = "" if disk.backing.startswith("/dev/") else await _find_loop_device(disk.backing)
     if not device:
         return
@@ -80,6 +90,44 @@ async def find_end(disk: ReplicaDisk) -> None:
         raise disk_error("volume-failed", disk.backing, error) from error
     if is_restored:
         await run_checked("losetup", "--set-capacity", device)
+
+
+async def _restore_end_on_lvm(path: str) -> None:
+    try:
+        if await asyncio.to_thread(has_metadata, path):
+            return
+        for end in await logical_volumes.former_ends(path):
+            if await asyncio.to_thread(_has_superblock, path, end):
+                await lvm.reduce(path, end)
+                return
+    except OSError as error:
+        raise disk_error("volume-failed", path, error) from error
+
+
+def _has_superblock(volume: str, end: int) -> bool:
+    with open(volume, "rb") as file:
+        file.seek(end - _SUPERBLOCK_BYTES + _MAGIC_OFFSET)
+        return file.read(len(_MAGIC)) == _MAGIC
+
+
+async def is_new(disk: ReplicaDisk, device: str) -> bool:
+    """Return whether a volume that DRBD does not use has no metadata, also if it was extended a moment ago."""
+    if await asyncio.to_thread(has_metadata, device):
+        return False
+    await find_end(disk)
+    return not await asyncio.to_thread(has_metadata, device)
+
+
+def erase_superblock(volume: str) -> None:
+    """Overwrite the block by which programs recognize a volume of DRBD, if it is there."""
+    try:
+        with open(volume, "r+b", buffering=0) as file:
+            end = file.seek(0, os.SEEK_END) // _SUPERBLOCK_BYTES * _SUPERBLOCK_BYTES
+            if _has_superblock(volume, end):
+                os.pwrite(file.fileno(), bytes(_SUPERBLOCK_BYTES), end - _SUPERBLOCK_BYTES)
+                os.fsync(file.fileno())
+    except OSError as error:
+        raise disk_error("volume-failed", volume, error) from error
 
 
 def read_sizes(volume: str) -> tuple[int, int]:

@@ -26,6 +26,7 @@ from girginosvm.hypervisor.drbd.shared_read import SharedRead
 from girginosvm.hypervisor.process import ProcessResult, read_lines, run, run_checked
 
 _RETRY_S: Final = 2.0
+_COMPARISON_POLL_S: Final = 0.5
 _DRBDADM_TIMEOUT_S: Final = 300.0  # the metadata of a large disk is written in full
 # Answers of the kernel.
 _HELD_OPEN: Final = -12
@@ -52,6 +53,7 @@ class DrbdReplicas:
         self._observe = SharedRead(self._describe_all)
         # One for each VM: a smaller size that came second would cut a disk off.
         self._resizes: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._extensions: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def problem(self) -> str:
         """See ``Replicas``."""
@@ -124,19 +126,49 @@ class DrbdReplicas:
     async def make_room(self, vm: str, number: int, size_bytes: int) -> None:
         """See ``Replicas``. DRBD moves its metadata to the new end when the primary asks for the size."""
         spec, _ = await self._require(vm)
-        await backing.extend(msgspec.structs.replace(_get_disk(spec, number), size_bytes=size_bytes))
+        disk = msgspec.structs.replace(_get_disk(spec, number), size_bytes=size_bytes)
+        async with self._extensions[vm]:
+            await backing.extend(disk)
 
     async def grow(self, vm: str, number: int, size_bytes: int) -> bool:
-        """See ``Replicas``. The new part of a file has only zeros, and the former metadata at its beginning."""
+        """See ``Replicas``. The new part of a volume has only zeros, and the former metadata at its beginning."""
+        spec, resource = await self._require(vm)
+        if not _can_grow(spec, resource, number, size_bytes):
+            return resource.size_bytes(number) >= size_bytes
+        await self.make_room(vm, number, size_bytes)  # outside of the lock, since it can take long
         async with self._resizes[vm]:
             spec, resource = await self._require(vm)
-            replica, disk = status.describe(spec, resource), _get_disk(spec, number)
-            if resource.size_bytes(number) < size_bytes and replica.primary and replica.is_in_sync:
-                await backing.extend(msgspec.structs.replace(disk, size_bytes=size_bytes))
+            disk, old_bytes = _get_disk(spec, number), resource.size_bytes(number)
+            if _can_grow(spec, resource, number, size_bytes):
                 # It fails, or has no effect, if the other host has no room.
                 await run("drbdsetup", "resize", str(disk.minor), f"--size={-(-size_bytes // 1024)}K", "--assume-clean")
                 _, resource = await self._require(vm)
-            return resource.size_bytes(number) >= size_bytes
+        if 0 < old_bytes < resource.size_bytes(number):
+            await volumes.erase_former_metadata(disk, old_bytes, resource.size_bytes(number))
+        return resource.size_bytes(number) >= size_bytes
+
+    async def compare(self, vm: str, number: int, start_bytes: int, end_bytes: int) -> int:
+        """See ``Replicas``."""
+        spec, _ = await self._wait_for_comparison(vm, number)  # one that an earlier process or a user has begun
+        sectors = (f"--start={start_bytes // 512}", f"--stop={end_bytes // 512}")
+        target = [str(_get_disk(spec, number).minor)]
+        if kernel_module.loaded_version() >= 9:
+            target = [vm, next(str(node.number) for node in spec.nodes if node.id != spec.node), str(number)]
+        self._check(spec, await run("drbdsetup", "verify", *target, *sectors))  # drbdadm passes no range on
+        return status.describe(*await self._wait_for_comparison(vm, number)).peers[0].out_of_sync_bytes
+
+    async def _wait_for_comparison(self, vm: str, number: int) -> tuple[ReplicaSpec, status.ResourceStatus]:
+        while True:
+            spec, resource = await self._require(vm)
+            if not status.describe(spec, resource).is_in_sync:
+                raise HostError("replica-not-ready", f"the copies of {vm} are not connected and up to date")
+            if not resource.is_being_compared(number):
+                return spec, resource
+            await asyncio.sleep(_COMPARISON_POLL_S)
+
+    async def erase_signature(self, path: str) -> None:
+        """See ``Replicas``."""
+        await asyncio.to_thread(backing.erase_superblock, path)
 
     async def activate_disk(self, vm: str, number: int) -> bool:
         """See ``Replicas``."""
@@ -254,6 +286,7 @@ class DrbdReplicas:
             self._check(applied.spec, await run("drbdsetup", "down", vm))
         await self._detach(applied.spec.disks)
         self._resizes.pop(vm, None)
+        self._extensions.pop(vm, None)
         for suffix in ("conf", "res", "fencing", "connected", "json"):  # the last one is needed to repeat this
             self._path(vm, suffix).unlink(missing_ok=True)
 
@@ -283,7 +316,7 @@ class DrbdReplicas:
         devices = await self._write_config(fitted, version, fencing=self._has_fencing(spec.vm))
         for disk in spec.disks:
             is_attached = resource is not None and resource.is_attached(disk.number)
-            if not is_attached and not await asyncio.to_thread(backing.has_metadata, devices[disk.number]):
+            if not is_attached and await backing.is_new(disk, devices[disk.number]):
                 peers = [f"--max-peers={_COPIES_OF_METADATA}"] if version >= 9 else []
                 self._check(spec, await self._drbdadm(spec.vm, "create-md", *peers, f"{spec.vm}/{disk.number}"))
         result = await self._drbdadm(spec.vm, "adjust", spec.vm)
@@ -293,7 +326,7 @@ class DrbdReplicas:
         self._write(spec, complete=True)
 
     async def _detach(self, disks: Iterable[ReplicaDisk]) -> None:
-        """Remove the loop devices. A file loses the room for an enlargement that has not happened."""
+        """Remove the loop devices. A volume loses the room for an enlargement that has not happened."""
         for disk in disks:
             with contextlib.suppress(HostError):  # its disk may have failed
                 await backing.find_end(disk)
@@ -364,6 +397,11 @@ class DrbdReplicas:
         if number < 0 or number == _NOT_STANDALONE:
             raise HostError("replica-refused", detail)
         raise HostError("replica-failed", detail)
+
+
+def _can_grow(spec: ReplicaSpec, resource: status.ResourceStatus, number: int, size_bytes: int) -> bool:
+    replica = status.describe(spec, resource)
+    return resource.size_bytes(_get_disk(spec, number).number) < size_bytes and replica.primary and replica.is_in_sync
 
 
 def _disks_missing_in(new: ReplicaSpec, old: ReplicaSpec) -> list[ReplicaDisk]:

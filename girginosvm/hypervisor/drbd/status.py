@@ -44,6 +44,11 @@ class ResourceStatus(msgspec.Struct):
         others = [disks.get(disk, {}).get("peer-disk", "DUnknown") for disks in self.peer_disks.values()]
         return {_worst([state]) for state in (own, *(others or ["DUnknown"]))}
 
+    def is_being_compared(self, disk: int) -> bool:
+        """Return whether an online verification of a disk is running, whichever host has begun it."""
+        states = (disks.get(disk, {}).get("replication") for disks in self.peer_disks.values())
+        return any(state in ("VerifyS", "VerifyT") for state in states)
+
     def size_bytes(self, disk: int) -> int:
         """Return the present size of a disk, 0 when it is missing."""
         return int(self.disks.get(disk, {}).get("size", 0)) * 1024

@@ -6,15 +6,19 @@ import asyncio
 import contextlib
 import glob
 import os
+from typing import Final
 
 import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
+from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.drbd import backing
 from girginosvm.hypervisor.drbd.status import ResourceStatus
 from girginosvm.hypervisor.process import run, run_checked
+
+_EXTENT_BYTES: Final = 4 * MIB  # by default, LVM rounds a volume up to a multiple of this
 
 
 async def fit(disk: ReplicaDisk, resource: ResourceStatus | None) -> ReplicaDisk:
@@ -34,6 +38,18 @@ async def fit(disk: ReplicaDisk, resource: ResourceStatus | None) -> ReplicaDisk
     if 0 < last_bytes < disk.size_bytes and volume_bytes < backing_bytes(disk.size_bytes):
         return msgspec.structs.replace(disk, size_bytes=0)
     return msgspec.structs.replace(disk, size_bytes=max(disk.size_bytes, last_bytes))
+
+
+async def erase_former_metadata(disk: ReplicaDisk, old_bytes: int, new_bytes: int) -> None:
+    """Write zeros to the beginning of the part that a disk has just gained, before its guest learns of that part.
+
+    Each host had its own metadata there, so a comparison would find the copies different. A failure does no other harm.
+    """
+    count = min(new_bytes, backing_bytes(old_bytes) + _EXTENT_BYTES) - old_bytes
+    source = ("if=/dev/zero", "iflag=count_bytes", f"count={count}", "bs=1M")
+    target = (f"of=/dev/drbd{disk.minor}", "oflag=direct,seek_bytes", f"seek={old_bytes}", "conv=nocreat,notrunc")
+    with contextlib.suppress(HostError):
+        await run_checked("dd", *source, *target, ends_with_us=True)
 
 
 async def drop(disk: ReplicaDisk, resource: ResourceStatus | None, version: int) -> None:

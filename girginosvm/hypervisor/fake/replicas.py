@@ -11,7 +11,6 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedDisk, ObservedPeer, ObservedReplica, ReplicaDisk, ReplicaSpec
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
@@ -101,6 +100,23 @@ class FakeReplicas:
                 for copy in copies if all(copy.room.get(number, 0) >= size_bytes for copy in copies) else ():
                     copy.sizes[number] = max(copy.sizes[number], size_bytes)
         return _link(spec).read().copies[spec.node].sizes[_get_disk(spec, number).number] >= size_bytes
+
+    async def compare(self, vm: str, number: int, start_bytes: int, end_bytes: int) -> int:
+        """See ``Replicas``. The content of a copy counts as one block."""
+        await self._state.apply_faults("replicas.compare")
+        spec = self._require(vm)
+        if not ((replica := _observe(spec)) and replica.is_in_sync):
+            raise HostError("replica-not-ready", f"the copies of {vm} are not connected and up to date")
+        if not spec.verifiable or replica.find_disk(number) is None:
+            raise HostError("replica-refused", f"DRBD cannot verify volume {number} of {vm}")
+        resource = _link(spec).read()
+        return 4096 * any(peer.content != resource.copies[spec.node].content for peer in resource.peers(spec.node))
+
+    async def erase_signature(self, path: str) -> None:
+        """See ``Replicas``."""
+        await self._state.apply_faults("replicas.erase_signature")
+        if path not in self._state.section("volumes"):
+            raise HostError("volume-failed", f"{path}: No such file or directory")
 
     async def activate_disk(self, vm: str, number: int) -> bool:
         """See ``Replicas``."""
@@ -313,7 +329,7 @@ class FakeReplicas:
 
     def _extend(self, spec: ReplicaSpec, number: int, size_bytes: int) -> None:
         backing = _get_disk(spec, number).backing
-        if lvm_names(backing)[0] or backing not in self._state.section("volumes"):
+        if backing not in self._state.section("volumes"):
             return
         with self._state.edit("volumes") as volumes:
             volumes[backing] = max(volumes[backing], backing_bytes(size_bytes))

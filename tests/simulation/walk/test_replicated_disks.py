@@ -54,15 +54,14 @@ def test_changed_disks_survive_a_move_and_the_end_of_the_replication(is_running)
     run_sequence(sequence)
 
 
-def test_disks_on_lvm_are_added_rebuilt_and_removed_but_not_enlarged():
+def test_disks_on_lvm_are_added_enlarged_rebuilt_and_removed():
     async def sequence(run):
         await step(run, "AddPool", name="vg", volume_group="vg0")
         await succeed(run, "MigrateVm", pool="vg")
         await prepare(run)
-        assert await run.do("GrowDisk", vm="web", size_gb=15) == "disk-unsupported"
-        for command in ("AddDisk", "DetachDisk", "RebuildVm"):
-            await succeed(run, command, **CHANGES[command])
-        assert sizes(run) == [10, 2]
+        for command, fields in CHANGES.items():
+            await succeed(run, command, **fields)
+        assert sizes(run) == [15, 2]
 
     run_sequence(sequence)
 

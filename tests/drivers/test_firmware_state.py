@@ -117,3 +117,29 @@ async def test_files_of_a_backup_replace_those_of_another_vm(driver: Driver, fir
     await driver.domains.power_off(target.id, generation=1)
     await firmware.write_files(target.id, {})
     assert kept_state(driver, target) == (False, False)
+
+
+async def test_tpm_of_a_running_vm_is_restored_after_an_older_one_was_set_aside(
+    driver: Driver, firmware: FirmwareStates, tmp_path: Path
+) -> None:
+    source, target = (driver.spec(name, tpm=True, generation=2) for name in ("source", "target"))
+    await driver.domains.define(source)
+    await driver.domains.start(source.id, generation=2)
+    await firmware.set_tpm_aside(source.id, tmp_path, generation=2)  # a running VM keeps it
+    state = await firmware.read_tpm(source.id, generation=2)
+    assert state
+    with pytest.raises(PreconditionFailed):
+        await firmware.read_tpm(source.id, generation=3)
+    await driver.domains.power_off(source.id, generation=2)
+    await firmware.restore_tpm(target.id, b"older")
+    await firmware.restore_tpm(target.id, state)
+    await firmware.set_tpm_aside(target.id, tmp_path, generation=1)
+    assert (tmp_path / TPM_FILE).read_bytes() == b"older"
+    await driver.domains.define(target)
+    await firmware.restore_tpm(target.id, state)
+    await firmware.set_tpm_aside(target.id, tmp_path, generation=1)
+    assert await firmware.read_tpm(target.id) == state
+    await driver.domains.start(target.id, generation=2)
+    # A new TPM would have other seeds, keys and certificates, which are most of the state.
+    later, pieces = await firmware.read_tpm(target.id), {state[at : at + 32] for at in range(0, len(state), 32)}
+    assert sum(piece in later for piece in pieces) > 0.8 * len(pieces)

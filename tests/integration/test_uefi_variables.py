@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
+import zlib
 from collections.abc import Iterator
 
 import pytest
@@ -13,8 +16,10 @@ from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import Pair, create_vm, host_of, power_of, request_until_accepted, run_pair, wait_for_end
 
 CLONE_FAILPOINTS = failpoints("firmware.copy")
-REPORT_FAILPOINTS = failpoints("firmware.read_variables")
-RESTORE_FAILPOINTS = failpoints("firmware.restore_variables", "firmware.set_variables_aside")
+REPORT_FAILPOINTS = failpoints("firmware.read_variables", "firmware.read_tpm")
+RESTORE_FAILPOINTS = failpoints(
+    "firmware.restore_variables", "firmware.set_variables_aside", "firmware.restore_tpm", "firmware.set_tpm_aside"
+)
 FIRMWARE_FAILPOINTS = (*CLONE_FAILPOINTS, *REPORT_FAILPOINTS, *RESTORE_FAILPOINTS)
 
 
@@ -68,7 +73,7 @@ def test_clone_has_the_variables_and_the_tpm(pair: Pair, point: str) -> None:
 @pytest.mark.parametrize("point", kill_points(REPORT_FAILPOINTS))
 def test_variables_are_reported(pair: Pair, point: str) -> None:
     node = pair["n1"]
-    vm = install(node, name_of(point))
+    vm = install(node, name_of(point), tpm=True)
     run(node, f"/v1/vms/{vm}/replicas")
     (node.root / "fuse").write_text(point)
     node.wait_until(lambda: not (node.root / "fuse").exists(), "the kill")
@@ -81,7 +86,9 @@ def test_standby_node_starts_vm_with_its_variables(start_node: StartNode, point:
     nodes = start_voters(start_node, 3)
     first, second = nodes["n1"], nodes["n2"]
     first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
-    vm = install(first, "web")
+    vm = install(first, "web", tpm=True)
+    with host_of(first).edit("tpms") as files:
+        files[vm] = "secret key"
     run(first, f"/v1/vms/{vm}/replicas", target="n2")
     wait_until_in_sync(first, vm)
     wait_for_report(first, vm)
@@ -90,3 +97,7 @@ def test_standby_node_starts_vm_with_its_variables(start_node: StartNode, point:
     run(second, f"/v1/vms/{vm}/replicas/promote")
     assert not (second.root / "fuse").exists()
     assert (power_of(second, vm), host_of(second).section("uefi_variables")) == ("running", {vm: "entry"})
+    assert host_of(second).section("tpms") == {vm: "secret key"}
+    stored = b"".join(path.read_bytes() for path in second.root.glob("var/lib/girginosvm/db/*"))
+    assert hashlib.sha256(b"secret key").hexdigest().encode() in stored
+    assert base64.b64encode(zlib.compress(b"secret key")) not in stored

@@ -19,7 +19,6 @@ from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import creation, replacement
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.storage import service as storage
-from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of, find_observed
 from girginosvm.features.vm.service import OperationStarted, get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
@@ -86,11 +85,7 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         if self._replaces_copy(tx, row):
             return start_new_copy(tx, row, self._choose_standby(tx, row), secret=self.secret, event="vm.replicas-asked")
         replicas.require_no_replicas(tx, row)
-        if get_options(tx, self.vm).tpm:
-            detail = phrase(
-                "cannot replicate VM {name}: after a failover it would lack the keys in its TPM", name=row.name
-            )
-            raise Conflict("tpm-not-replicated", detail)
+        _allow_tpm(tx, row)
         if self.target == row.node:
             name = nodes.node_name(tx, row.node)
             raise Conflict(
@@ -144,6 +139,11 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
             return False
         replacement.require_usable_source(tx, row)
         return True
+
+
+@since(level=3, before=legacy.refuse_tpm)
+def _allow_tpm(tx: Tx, row: Vm) -> None:
+    """Accept a VM with a TPM, since its node puts the state into the log."""
 
 
 def start_new_copy(tx: Tx, row: Vm, second: str, *, secret: str, event: str) -> OperationStarted:

@@ -29,7 +29,7 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     standby node does not offer them. ``unmet_needs``: what else placement has against the standby node.
     ``was_in_sync``: the VM's node is unreachable, and the standby node's copy is not known to have missed writes.
     ``absent_voters``: the nodes whose absence had ended its protection. ``rule``: by which one the standby node
-    takes the VM's node for failed, fast or slow.
+    takes the VM's node for failed, fast or slow. ``lacks_tpm``: the log has no state of the VM's TPM.
     """
 
     node: str
@@ -54,6 +54,7 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     was_in_sync: bool = False
     absent_voters: str = ""
     rule: Rule = ""
+    lacks_tpm: bool = False
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -103,6 +104,7 @@ def obstacles(facts: FailoverFacts, policy: Policy) -> list[Message]:
         (facts.missing_machine_type, message("ha.machine-type", standby=standby, type=facts.missing_machine_type)),
         *((True, message("ha.unsuitable", standby=standby, why=[need])) for need in facts.unmet_needs),
         (facts.address_taken, message("ha.address", standby=standby)),
+        (facts.lacks_tpm, message("ha.tpm-missing", standby=standby)),
         (facts.failed_nodes >= policy.max_nodes_per_min, message("ha.rate", count=policy.max_nodes_per_min)),
     )
     reasons = [reason for applies, reason in conditions if applies]

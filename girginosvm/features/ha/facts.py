@@ -20,6 +20,7 @@ from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import missing_settings
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.failover_policy import has_enough_nodes
+from girginosvm.features.tpm import service as tpm
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -129,7 +130,9 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
 @since(level=3, before=legacy.complete_facts)
 def _complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> FailoverFacts:
     """Add what the standby node lacks, and what is known about its copy after a failure."""
-    facts = msgspec.structs.replace(facts, unmet_needs=unmet_needs(db, get_vm(db, row.id), row.standby))
+    facts = msgspec.structs.replace(
+        facts, unmet_needs=unmet_needs(db, get_vm(db, row.id), row.standby), lacks_tpm=tpm.is_missing(db, row.id)
+    )
     if row.unreachable_at_ms is None:
         return facts
     return msgspec.structs.replace(

@@ -6,8 +6,11 @@ from typing import Any
 
 import msgspec
 
+from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.records import WatchedVm
+from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -61,3 +64,10 @@ def best_standby(tx: Tx, vm: Vm, suitable: list[str]) -> str:
 def lacks_writes(tx: Tx, vm: str, node: str) -> bool:
     """An error of the copy itself does not count."""
     return tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0", (vm,)) is not None
+
+
+def refuse_tpm(tx: Tx, row: Vm) -> None:
+    """Refuse to replicate a VM with a TPM, since the log cannot carry its state."""
+    if get_options(tx, row.id).tpm:
+        detail = phrase("cannot replicate VM {name}: after a failover it would lack the keys in its TPM", name=row.name)
+        raise Conflict("tpm-not-replicated", detail)

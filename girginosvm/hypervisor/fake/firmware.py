@@ -21,10 +21,7 @@ class FakeFirmwareStates:
     async def read_variables(self, vm: str, *, generation: int) -> bytes | None:
         """See ``FirmwareStates``."""
         await self._state.apply_faults("firmware.read_variables")
-        domain = self._require_definition(vm)
-        if domain.generation != generation:
-            detail = f"the host has generation {domain.generation} of {domain.name}, not {generation}"
-            raise PreconditionFailed("generation-stale", detail)
+        domain = self._require_generation(vm, generation)
         variables = self._state.section("uefi_variables").get(vm)
         return str(variables).encode() if variables and domain.firmware is Firmware.UEFI else None
 
@@ -45,6 +42,31 @@ class FakeFirmwareStates:
             if vm in files:
                 directory.mkdir(mode=0o700, parents=True, exist_ok=True)
                 (directory / f"{domain.name}_VARS.fd").write_text(files.pop(vm), encoding="utf-8")
+
+    async def read_tpm(self, vm: str, *, generation: int | None = None) -> bytes:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.read_tpm")
+        if generation is not None:
+            self._require_generation(vm, generation)
+        return str(self._state.section("tpms").get(vm, "")).encode()
+
+    async def restore_tpm(self, vm: str, state: bytes) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.restore_tpm")
+        if not self._domains.has_guest(vm):
+            with self._state.edit("tpms") as files:
+                files.setdefault(vm, state.decode())
+
+    async def set_tpm_aside(self, vm: str, directory: Path, *, generation: int) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.set_tpm_aside")
+        domain = self._domains.definition(vm)
+        if self._domains.has_guest(vm) or (domain and (not domain.managed or domain.generation > generation)):
+            return
+        with self._state.edit("tpms") as files:
+            if vm in files:
+                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+                (directory / TPM_FILE).write_text(files.pop(vm), encoding="utf-8")
 
     async def copy(self, vm: str, clone: str) -> None:
         """See ``FirmwareStates``."""
@@ -75,6 +97,13 @@ class FakeFirmwareStates:
         """Return the section for each file that a VM can have."""
         has_uefi = self._require_definition(vm).firmware is Firmware.UEFI
         return {TPM_FILE: "tpms"} | ({UEFI_FILE: "uefi_variables"} if has_uefi else {})
+
+    def _require_generation(self, vm: str, generation: int) -> ObservedDomain:
+        domain = self._require_definition(vm)
+        if domain.generation != generation:
+            detail = f"the host has generation {domain.generation} of {domain.name}, not {generation}"
+            raise PreconditionFailed("generation-stale", detail)
+        return domain
 
     def _require_definition(self, vm: str) -> ObservedDomain:
         domain = self._domains.definition(vm)

@@ -101,8 +101,22 @@ def write_tpm(directory: Path, state: bytes) -> None:
             folder.mkdir()
             folder.chmod(mode)  # whatever the umask is
             fsync_path(folder.parent)
-    write_file(file, state)
+    temporary = file.with_name(f".{file.name}")
+    write_file(temporary, state)
+    temporary.rename(file)
     fsync_path(file.parent)
+
+
+def move_tpm(directory: Path, target: Path) -> None:
+    """Move the permanent state of a TPM, if there is one, into the file ``target``."""
+    if state := read_tpm(directory):
+        target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        target.unlink(missing_ok=True)
+        write_file(target, state)
+        for parent in target.parents[:3]:  # they may be new, too
+            fsync_path(parent)
+        shutil.rmtree(directory)
+        fsync_path(directory.parent)
 
 
 def _copy_owner(source: Path, target: Path) -> None:

@@ -7,6 +7,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 
+from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.state import sqlite
 from tests.integration.test_replicas import failpoints, prepare, resource_of, wait_until_in_sync
 from tests.support.kill_points import kill_points
@@ -26,6 +27,7 @@ GROW_FAILPOINTS = failpoints("replicas.make_room", "replicas.grow")
 ADD_FAILPOINTS = failpoints("replicas.activate_disk")
 DISK_CHANGE_FAILPOINTS = (*GROW_FAILPOINTS, *ADD_FAILPOINTS)
 UPLINK_FAILPOINTS = failpoints("bridges.has_lost_uplink")
+DRILL_FAILPOINTS = failpoints("replicas.compare", "replicas.erase_signature")
 GIB = 1 << 30
 
 
@@ -98,3 +100,14 @@ def test_loss_and_return_of_an_uplink_are_reported_after_a_kill(pair: Pair, poin
 def reported_losses(node: Node) -> list[str]:
     with closing(sqlite.open_reader(node.root / "var/lib/girginosvm/db/state.db")) as reader:
         return [row["bridge"] for row in sqlite.fetch_all(reader, "SELECT bridge FROM lost_uplink ORDER BY bridge")]
+
+
+@pytest.mark.parametrize("point", kill_points((*DRILL_FAILPOINTS, "guest_probes.ask_agent:before")))
+def test_drill_passes_and_leaves_nothing(pair: Pair, point: str) -> None:
+    vm = run_replicated_vm(pair)
+    node, depth = (pair["n1"], "compare") if "compare" in point else (pair["n2"], "boot")
+    (node.root / "fuse").write_text(point)
+    answer = request_until_accepted(pair["n1"], f"/v1/vms/{vm}/drills", depth=depth)
+    assert wait_for_end(pair["n1"], answer)["state"] == "done"
+    assert not (node.root / "fuse").exists()
+    assert not [name for kind in ("volumes", "domains") for name in host_of(node).section(kind) if DRILL_VM in name]

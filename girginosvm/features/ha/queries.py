@@ -33,6 +33,7 @@ from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
+from girginosvm.features.proof.responses import describe_proofs
 from girginosvm.features.replica.failover_policy import (
     Policy,
     dead_after_ms,
@@ -41,6 +42,7 @@ from girginosvm.features.replica.failover_policy import (
     replace_after_s,
 )
 from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.tpm import service as tpm
 from girginosvm.features.uefi import service as uefi
 from girginosvm.features.vm.service import get_vm
 from girginosvm.state.pagination import load_page
@@ -106,6 +108,11 @@ def all_protections(reader: Reader) -> list[responses.Protection]:
     return _protections(reader, reader.load(WatchedVm, _REPLICATED + " ORDER BY vm.id"))
 
 
+def protection_of(reader: Reader, vm: str) -> responses.Protection:
+    """The protection of one VM. Raises NotFound."""
+    return _protections(reader, [_load_vm(reader, vm)])[0]
+
+
 def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protection]:
     policy, now_ms = load_policy(reader), reader.log_time_ms
     taken_first = cache(partial(memory_taken_first, reader))
@@ -120,12 +127,14 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
         warnings = [
             *degraded,
             *uefi.standby_warnings(reader, row.id, row.standby_name),
+            *tpm.standby_warnings(reader, row.id, row.standby_name),
             *_migration_warnings(reader, row),
             *gaps,
             *_replacement_warnings(reader, row),
             *_domain_warnings(reader, row),
         ]
         times = None if reasons else expected_times(reader, row.id)
+        proofs, drills = describe_proofs(reader, row.id)
         states = {
             "paused": facts.paused,
             "held": facts.held,
@@ -152,6 +161,8 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
                 held_until=_time(row.held_until_ms if facts.held else 0),
                 resets=guest_probes.recent_resets(reader, row.id),
                 resets_held_until=_time(guest_probes.resets_held_until_ms(reader, row.id)),
+                proofs=proofs,
+                drills=drills,
             )
         )
     return items
@@ -241,7 +252,7 @@ class DrillFailover(Query, frozen=True, kw_only=True):
     vm: VmRef
 
     def fetch(self, reader: Reader) -> responses.Drill:
-        (item,) = _protections(reader, [_load_vm(reader, self.vm)])
+        item = protection_of(reader, self.vm)
         times = expected_times(reader, self.vm)
         return responses.Drill(
             vm=item.vm,

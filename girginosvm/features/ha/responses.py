@@ -4,6 +4,7 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha.decision import FailoverFacts
+from girginosvm.features.proof.responses import Proof
 
 
 class VmFailoverSettings(msgspec.Struct, frozen=True):
@@ -26,6 +27,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     ``resets`` are those of a hung guest, which have a hold of their own.
 
     ``former_node``: where the VM was before a failover. With ``failback`` it returns there by itself.
+    ``proofs`` are the results of its drills, and ``drills`` has the age of each in one line.
     """
 
     id: str
@@ -45,6 +47,8 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     network_after_ms: int | None = None
     resets: int = 0
     resets_held_until: str = ""
+    proofs: list[Proof] = []
+    drills: str = ""
 
 
 class Protections(msgspec.Struct, frozen=True):

@@ -10,6 +10,8 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
+from girginosvm.features.proof import service as proofs
+from girginosvm.features.proof.records import Depth
 from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.schedule import legacy, service
 from girginosvm.features.schedule.cron import parse_cron, to_stored_form
@@ -51,14 +53,15 @@ def _record_author(tx: Tx, schedule: str) -> None:
     "POST /v1/vms/{vm}/schedules",
     cli="schedule add",
     permission="schedule.change",
-    summary="Start, stop, reboot or snapshot a VM at fixed times",
+    summary="Start, stop, reboot, snapshot or drill a VM at fixed times",
     audit="add a schedule to VM {vm}",
     response=dict[str, str],
     status=201,
-    levels=(2,),
+    levels=(2, 3),
     examples=(
         'girginosvm schedule add web01 --action stop --cron "0 22 * * *"',
         'girginosvm schedule add web01 --action snapshot --cron "30 3 * * *" --keep 7',
+        'girginosvm schedule add web01 --action drill --depth boot --cron "0 4 * * sun"',
     ),
 )
 class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"}):
@@ -66,14 +69,19 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
     as missed instead."""
 
     vm: VmRef
-    what: Annotated[Literal["start", "stop", "reboot", "snapshot"], field("What to do.")]
+    what: Annotated[Literal["start", "stop", "reboot", "snapshot", "drill"], field("What to do.")]
     cron: Annotated[str, field("Minute, hour, day, month and weekday, as in crontab; UTC.", max_length=100)]
     keep: Annotated[
         int, field("How many of its snapshots stay; older ones are deleted. 0: seven.", ge=0, le=MAX_SNAPSHOTS - 1)
     ] = 0
+    depth: Annotated[Depth | None, field("What a drill does, as in `ha test`; default: check.", since=2)] = None
+
+    def needs_version(self) -> int:
+        return 2 if self.what == "drill" else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         row, cron = get_vm(tx, self.vm, allow_deleting=False), " ".join(self.cron.split())
+        what = self._stored_action(tx, row)
         if self.keep and self.what != "snapshot":
             raise _invalid("/keep", phrase("--keep is for snapshots only"))
         if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
@@ -91,16 +99,25 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
             )
         keep = (self.keep or _DEFAULT_KEEP) if self.what == "snapshot" else 0
         try:
-            schedule = service.ImportedSchedule(tx.new_id(), self.what, _stored_cron(tx, cron), keep)
+            schedule = service.ImportedSchedule(tx.new_id(), what, _stored_cron(tx, cron), keep)
             next_ms = service.insert_schedule(tx, self.vm, schedule)
         except ValueError as error:
             raise _invalid(
                 "/cron", phrase("cannot use the cron expression {cron}: {reason}", cron=repr(cron), reason=error)
             ) from error
         _record_author(tx, schedule.id)
-        text = event_text("schedule.added", name=row.name, what=self.what, cron=schedule.cron)
+        text = event_text("schedule.added", name=row.name, what=what, cron=schedule.cron)
         tx.event("schedule.added", "vm", self.vm, text)
         return {"schedule": schedule.id, "next_at": rfc3339(next_ms)}
+
+    def _stored_action(self, tx: Tx, row: Vm) -> str:
+        if self.what == "drill":
+            depth = self.depth or "check"
+            proofs.require_replicated(tx, row, depth)
+            return f"drill {depth}"
+        if self.depth:
+            raise _invalid("/depth", phrase("--depth is for drills only"))
+        return self.what
 
 
 @action(
@@ -176,6 +193,8 @@ class RunSchedule(Command, frozen=True, kw_only=True):
 
 def _start(tx: Tx, schedule: StoredSchedule, vm: Vm) -> str:
     """Start what a schedule says. Returns the operation, or an empty text if the VM is in that state already."""
+    if depth := schedule.depth:
+        return "" if vm.deletion or proofs.lacks_guest(tx, vm, depth) else proofs.begin_drill(tx, vm, depth)
     if schedule.action == "snapshot":
         task = plan_snapshot(tx, tasks.get_own_vm(tx, vm.id))
         task = msgspec.structs.replace(task, schedule=schedule.id, keep=schedule.keep)

@@ -13,7 +13,7 @@ from girginosvm.state.reader import Reader
 class Schedule(msgspec.Struct, frozen=True, kw_only=True):
     """``last_result``: `running`, `done`, `failed`, `refused`, `missed`, `skipped` (there was nothing to do), or empty.
     The history of the VM has the reason. ``created_by``: the user or token that has added it; empty if it is older
-    than release 0.3.0, or has come with a node that joined."""
+    than release 0.3.0, or has come with a node that joined. ``depth`` is that of a drill."""
 
     id: str
     action: str
@@ -23,6 +23,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True):
     last_at: str | None
     last_result: str
     created_by: str = ""
+    depth: str = ""
 
 
 class Schedules(msgspec.Struct, frozen=True):
@@ -40,7 +41,8 @@ def _to_response(reader: Reader, row: StoredSchedule) -> Schedule:
     state = reader.value("SELECT state FROM operation WHERE id = ?", (row.operation,))
     return Schedule(
         id=row.id,
-        action=row.action,
+        action=row.action.partition(" ")[0],
+        depth=row.depth or "",
         cron=row.cron,
         keep=row.keep,
         next_at=rfc3339(row.next_ms),

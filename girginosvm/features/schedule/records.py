@@ -1,10 +1,16 @@
 """The row of a schedule as a record."""
 
+from typing import cast
+
+from girginosvm.features.proof.records import Depth
 from girginosvm.state.records import Record
 
 
 class StoredSchedule(Record, frozen=True, kw_only=True, rename={"action": "what"}):
-    """A schedule of a VM. ``last_ms``, ``result`` and ``operation`` describe its last run."""
+    """A schedule of a VM. ``last_ms``, ``result`` and ``operation`` describe its last run.
+
+    The ``action`` of a drill includes its depth, as in `drill boot`.
+    """
 
     id: str
     vm: str
@@ -16,3 +22,8 @@ class StoredSchedule(Record, frozen=True, kw_only=True, rename={"action": "what"
     result: str
     operation: str
     created_by: str = ""
+
+    @property
+    def depth(self) -> Depth | None:
+        """The depth of a drill, or None for another action."""
+        return cast(Depth | None, self.action.partition(" ")[2] or None)

@@ -9,6 +9,7 @@ import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { changeFailover, failBack, setPriority, switchFailback } from "./failover_actions.js";
 import { decisionLine } from "./failover_decisions.js";
+import { proofFacts, startDrill } from "./vm_drills.js";
 
 const SHOWN_DECISIONS = 2;
 
@@ -25,6 +26,7 @@ function actionButtons(vm, protection) {
     protection.held_until && button("unflap"),
     button(protection.state === "paused" ? "resume" : "pause"),
     button("priority", () => setPriority(vm)),
+    button("test", () => startDrill(vm)),
     button(protection.failback ? "failback-off" : "failback-on", () => switchFailback(vm, !protection.failback)),
     protection.former_node && button("failback", () => failBack(protection.former_node)),
   ].filter(Boolean);
@@ -39,6 +41,7 @@ export function failoverSection(vm) {
   const cause = warningOf(vm, "ha.degraded") ? ` ${t("protection.degraded", { node: protection.node, standby })}` : "";
   const noCopy = warningOf(vm, "ha.no-replacement");
   const uefi = protection.warnings?.find(({ code }) => code.startsWith("ha.uefi-"));
+  const tpm = protection.warnings?.find(({ code }) => code.startsWith("ha.tpm-"));
   const decisions = lastDecisions(vm).map((decision) => decisionLine(decision, { showsVm: false }));
   return h(
     "section",
@@ -57,11 +60,13 @@ export function failoverSection(vm) {
       fact(t("failover.migration"), warningOf(vm, "ha.no-migration") && t("failover.no-migration", { standby })),
       fact(t("failover.replacement"), noCopy && (translateMessage(noCopy) ?? protection.detail)),
       fact(t("failover.uefi"), uefi && (translateMessage(uefi) ?? protection.detail)),
+      fact(t("field.tpm"), tpm && (translateMessage(tpm) ?? protection.detail)),
       fact(t("col.priority"), number(priority)),
       fact(t("failover.former-node"), former && h("a", { class: "link", href: to("nodes", former) }, former)),
       fact(t("failover.failback"), protection.failback && t("failover.failback.automatic")),
       fact(t("failover.count"), failovers > 0 && t("failover.last-hour", { n: number(failovers) })),
       fact(t("failover.held-until"), heldUntil && timeOfDay(Date.parse(heldUntil))),
+      proofFacts(protection),
     ),
     buttons.length > 0 && h("div", { class: "btns" }, buttons),
     decisions.length > 0 && h("ul", { class: "decisions" }, decisions),

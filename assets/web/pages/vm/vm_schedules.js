@@ -4,24 +4,35 @@ import { actionDialog } from "../../components/forms/action_dialog.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, findText, number, t } from "../../i18n.js";
+import { rowsOf } from "../../store.js";
+import { depthChoices } from "../ha/vm_drills.js";
 import { path } from "./vm_actions.js";
 import { changeButton, showFailure, vmDialog } from "./vm_dialog.js";
 
 const ACTIONS = ["snapshot", "start", "stop", "reboot"];
 const BAD_RESULTS = ["failed", "refused", "missed"];
 
-const add = (vm) =>
-  vmDialog(vm, "AddSchedule", "schedule-add", {
+function add(vm) {
+  const isReplicated = rowsOf("replicas").has(vm.id);
+  const actions = isReplicated ? [...ACTIONS, "drill"] : ACTIONS;
+  return vmDialog(vm, "AddSchedule", "schedule-add", {
     formOptions: {
       preset: { cron: "0 3 * * *" },
+      only: ["action", "cron", "keep", ...(isReplicated ? ["depth"] : [])],
       overrides: {
-        action: { choices: ACTIONS.map((action) => [action, t(`scheduled.${action}`)]) },
+        action: { choices: actions.map((action) => [action, t(`scheduled.${action}`)]) },
         keep: { default: 7, minimum: 1 },
+        depth: { choices: depthChoices(), default: "check" },
       },
     },
-    adjust: ({ keep, ...values }) => (keep && values.action === "snapshot" ? { ...values, keep } : values),
+    adjust: ({ keep, depth, ...values }) => ({
+      ...values,
+      ...(keep && values.action === "snapshot" && { keep }),
+      ...(depth && values.action === "drill" && { depth }),
+    }),
     done: (answer) => toast(t("schedule-add.next", { time: dateTime(answer.next_at) })),
   });
+}
 
 const remove = (schedule, what) =>
   actionDialog({
@@ -36,7 +47,7 @@ const remove = (schedule, what) =>
 
 function scheduleLine(schedule) {
   const { cron, keep, last_at: lastAt, last_result: result } = schedule;
-  const action = t(`scheduled.${schedule.action}`);
+  const action = t(`scheduled.${schedule.action}`) + (schedule.depth ? `: ${t(`depth.${schedule.depth}`)}` : "");
   const what = `${action}, ${cron}`;
   return h(
     "li",

@@ -102,7 +102,7 @@ def reported_losses(node: Node) -> list[str]:
         return [row["bridge"] for row in sqlite.fetch_all(reader, "SELECT bridge FROM lost_uplink ORDER BY bridge")]
 
 
-@pytest.mark.parametrize("point", kill_points((*DRILL_FAILPOINTS, "guest_probes.ask_agent:before")))
+@pytest.mark.parametrize("point", kill_points((*DRILL_FAILPOINTS, "agent/guest_probes.ask_agent:before")))
 def test_drill_passes_and_leaves_nothing(pair: Pair, point: str) -> None:
     vm = run_replicated_vm(pair)
     node, depth = (pair["n1"], "compare") if "compare" in point else (pair["n2"], "boot")

@@ -69,6 +69,8 @@ const LISTS_BY_TABLE = {
   node_processor: ["nodes", "protections"],
   vm_processor: ["protections"],
   vm_uefi: ["protections"],
+  vm_tpm: ["protections"],
+  drill_result: ["protections"],
   node_capability: ["numa"],
   node_away: ["nodes", "probes", "protections"],
   node_cordon: ["nodes", "protections"],

@@ -39,6 +39,8 @@ FEATURES: Final = (
     "diagnostics",
     "selftest",
     "uefi",
+    "tpm",
+    "proof",
     "reserve",
     "drill",
     "warm_standby",

@@ -271,12 +271,22 @@ class Replicas(Protocol):
         ...
 
     async def make_room(self, vm: str, number: int, size_bytes: int) -> None:
-        """Extend the raw file of a disk, so that the primary can enlarge the disk. Its size stays."""
+        """Extend the volume of a disk, so that the primary can enlarge the disk. Its size stays."""
         ...
 
     async def grow(self, vm: str, number: int, size_bytes: int) -> bool:
         """Enlarge a disk on all hosts without a resync, and return whether it has the size. That needs this host to be
         the primary, and the other one to be connected and to have room. Never shrinks a disk."""
+        ...
+
+    async def compare(self, vm: str, number: int, start_bytes: int, end_bytes: int) -> int:
+        """Compare a part of a disk with the other copy; the disk cannot grow meanwhile. Returns the bytes of all disks
+        that were found to differ since the last resync. Raises HostError ``replica-not-ready`` unless both copies stay
+        connected and up to date."""
+        ...
+
+    async def erase_signature(self, path: str) -> None:
+        """Make an instant copy of a backing volume an ordinary disk. A guest would take it for a volume of DRBD."""
         ...
 
     async def activate_disk(self, vm: str, number: int) -> bool:

@@ -132,6 +132,19 @@ class FirmwareStates(Protocol):
         """Move the file of the variables into ``directory``, if the VM is stopped and has at most this generation."""
         ...
 
+    async def read_tpm(self, vm: str, *, generation: int | None = None) -> bytes:
+        """Return the state of the TPM, also while the VM runs; empty if there is none. Only a ``generation`` needs
+        libvirt: it raises PreconditionFailed when another one is defined."""
+        ...
+
+    async def restore_tpm(self, vm: str, state: bytes) -> None:
+        """Give a stopped VM this state of its TPM, unless it has its own."""
+        ...
+
+    async def set_tpm_aside(self, vm: str, directory: Path, *, generation: int) -> None:
+        """Move the state of the TPM into ``directory``, unless the VM runs or is defined with a later generation."""
+        ...
+
     async def copy(self, vm: str, clone: str) -> None:
         """Give a stopped VM the variables and the TPM of another one, which may be running."""
         ...

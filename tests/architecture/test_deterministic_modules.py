@@ -68,6 +68,7 @@ SINGLE_NODE_FILES = (
     "shared_serial.py",
     "task_executor.py",
     "totp.py",
+    "trial_boot.py",
     "trial_vm.py",
     "user_data.py",
 )

@@ -124,6 +124,7 @@ MESSAGE_SOURCES = (
     "features/ha/failed_starts.py",
     "features/lost_devices/commands.py",
     "features/uefi/service.py",
+    "features/tpm/service.py",
     "features/processor/overview.py",
     "features/migration/start.py",
     "features/migration/reports.py",

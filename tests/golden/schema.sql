@@ -224,6 +224,18 @@ CREATE TABLE doctor_finding (
   node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE drill_result (
+  vm TEXT NOT NULL, depth TEXT NOT NULL, ended_at_ms INTEGER NOT NULL, passed_at_ms INTEGER NOT NULL DEFAULT 0,
+  failed_at_ms INTEGER NOT NULL DEFAULT 0, problem TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, depth)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER drill_ended_at_home AFTER DELETE ON drill_run WHEN old.moved_index > 0 BEGIN
+  DELETE FROM vm_home WHERE vm = old.vm AND node = (SELECT node FROM vm WHERE id = old.vm)
+    AND NOT EXISTS (SELECT 1 FROM vm_migration WHERE vm = old.vm);
+END;
+CREATE TABLE drill_run (
+  vm TEXT NOT NULL, depth TEXT NOT NULL, created_index INTEGER NOT NULL, at_ms INTEGER NOT NULL, home TEXT NOT NULL,
+  standby TEXT NOT NULL, moved_index INTEGER NOT NULL, PRIMARY KEY (vm, depth)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE enforced_group (
   customer TEXT NOT NULL, name TEXT NOT NULL, applies INTEGER NOT NULL, PRIMARY KEY (customer, name)
 ) STRICT, WITHOUT ROWID;
@@ -594,6 +606,12 @@ CREATE TABLE released_address (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX released_address_time ON released_address (at_ms);
 CREATE TABLE replacement_policy (id INTEGER PRIMARY KEY CHECK (id = 1), after_s INTEGER NOT NULL) STRICT;
+CREATE TRIGGER drilled_copy_deleted AFTER DELETE ON replica WHEN old.removing = 0 BEGIN
+  DELETE FROM drill_result WHERE vm = old.vm;
+END;
+CREATE TRIGGER drilled_copy_given_up AFTER UPDATE OF removing ON replica WHEN new.removing <> old.removing BEGIN
+  DELETE FROM drill_result WHERE vm = old.vm;
+END;
 CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM former_node WHERE vm = old.vm AND node = old.node;
 END;
@@ -1360,6 +1378,10 @@ END;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
 , cancelled_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
+CREATE TABLE vm_tpm (
+  vm TEXT PRIMARY KEY, reporter TEXT NOT NULL, generation INTEGER NOT NULL, digest TEXT NOT NULL,
+  problem TEXT NOT NULL, state TEXT NOT NULL
+) STRICT;
 CREATE TABLE vm_uefi (
   vm TEXT PRIMARY KEY, generation INTEGER NOT NULL, digest TEXT NOT NULL, problem TEXT NOT NULL, variables TEXT NOT NULL
 ) STRICT;

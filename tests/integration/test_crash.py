@@ -34,7 +34,7 @@ from tests.integration.test_migration import MIGRATION_FAILPOINTS, STOPPED_FAILP
 from tests.integration.test_networks import NETWORK_FAILPOINTS
 from tests.integration.test_portal_process import PORTAL_FAILPOINTS
 from tests.integration.test_recover import RECOVERY_FAILPOINTS
-from tests.integration.test_replica_crashes import DISK_CHANGE_FAILPOINTS, UPLINK_FAILPOINTS
+from tests.integration.test_replica_crashes import DISK_CHANGE_FAILPOINTS, DRILL_FAILPOINTS, UPLINK_FAILPOINTS
 from tests.integration.test_replicas import REPLICA_FAILPOINTS
 from tests.integration.test_two_nodes import COPY_FAILPOINTS
 from tests.integration.test_uefi_variables import FIRMWARE_FAILPOINTS
@@ -93,6 +93,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *REAL_VOLUME,
         *REPLICA_FAILPOINTS,
         *DISK_CHANGE_FAILPOINTS,
+        *DRILL_FAILPOINTS,
         *UPLINK_FAILPOINTS,
         *FIRMWARE_FAILPOINTS,
         *WARM_STANDBY_FAILPOINTS,

@@ -62,7 +62,7 @@ KINDS = {
     "snapshot": Kind(request=("snapshots", {"name": "old"}), refused=WITH_SNAPSHOT),
     "memory-snapshot": Kind(request=("snapshots", {"name": "old", "memory": True}), refused=WITH_SNAPSHOT),
     "secure-boot": Kind({"secure_boot": True}),
-    "tpm": Kind({"tpm": True}, refused="replicate"),
+    "tpm": Kind({"tpm": True}),
     "dedicated-cores": Kind({"plan": "vds-1", "memory_mb": 1024}),
     "adopted": Kind(refused="migrate to-lvm move-pool replicate snapshot clone resize add-disk rebuild"),
 }

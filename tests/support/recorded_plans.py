@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.batch.commands import DeleteVms, MigrateVms, RebootVms, SnapshotVms, StartVms, StopVms
-from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.vm.commands import CreateVm
@@ -27,7 +26,6 @@ def record_plans(log: LogRecorder) -> None:
     log.run(RemovePlan(plan="vds-tiny"))
     log.expect_refusal("plan-missing", RemovePlan(plan="vds-tiny"))
     settle(log, vm)
-    log.expect_refusal("tpm-not-replicated", CreateReplicas(vm=vm, secret="sealed:1:x"))
     vms = (vm, "missing")
     assert log.run(MigrateVms(vms=vms))["accepted"] == 0
     log.run(SnapshotVms(vms=vms, name="all"))

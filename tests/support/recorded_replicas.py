@@ -7,6 +7,7 @@ from typing import Any
 
 from girginosvm.core.action import Command
 from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
+from girginosvm.features.drill.commands import BeginComparison, MoveForDrill, ReportDrill, StartDrill
 from girginosvm.features.failback.commands import FailBack, FailBackAutomatically
 from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
@@ -34,6 +35,7 @@ from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, R
 from girginosvm.features.replication_network.commands import ReportReplicationAddress
 from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.reserve.commands import SetReserve
+from girginosvm.features.tpm.commands import ReportTpm
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.vm.reports import ReportVm
 from girginosvm.features.vm.tasks import ReportTask
@@ -206,6 +208,8 @@ def _report_variables(log: LogRecorder, vm: str) -> None:
     log.run(report(variables="sealed:1:x", digest="1"))
     log.run(report(problem="postponed"))
     log.expect_refusal("generation-stale", report(generation=1))
+    for fields in ({"problem": "unreadable"}, {"forget": True}, {"state": "sealed:1:x", "digest": "1"}):
+        log.run(ReportTpm(vm=vm, node=NODE, generation=_generation(log, vm), **fields))
 
 
 def _hand_over(log: LogRecorder, vm: str) -> None:
@@ -239,6 +243,16 @@ def _move_without_failover(log: LogRecorder, vm: str) -> None:
         assert log.run(MoveAfterLostDevice(vm=vm, node=NODE, generation=_generation(log, vm)))["accepted"]
         arrive(NODE, OTHER)
 
+    assert not log.run(BeginComparison(vm=vm, node=NODE))["accepted"]
+    for depth, result in (("check", "failed"), ("compare", "skipped"), ("switch", "passed")):
+        log.run(StartDrill(vm=vm, depth=depth), actor=ADA)
+        drill = log.engine.rows("SELECT created_index FROM drill_run")[0]["created_index"]
+        if depth == "switch":
+            assert log.run(MoveForDrill(vm=vm, node=NODE, drill=drill))["accepted"]
+            arrive(NODE, OTHER)
+            log.run(BringVmBack(vm=vm, node=NODE))
+            arrive(OTHER, NODE)
+        assert log.run(ReportDrill(vm=vm, node=NODE, drill=drill, result=result))["accepted"]
     log.run(BeginHostShutdown(node=NODE))
     assert log.run(MoveBeforeShutdown(vm=vm, node=NODE))["accepted"]
     arrive(NODE, OTHER)

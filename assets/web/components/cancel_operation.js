@@ -16,6 +16,7 @@ const CANCELLABLE = new Set([
   "vm.backup-verify",
   "vm.restore",
   "vm.restore-test",
+  "vm.drill",
   "vm.migrate",
   "vm.move-disks",
   "vm.replicate",

@@ -52,6 +52,7 @@ _PERMANENT_ERRORS: Final = (Conflict, Invalid, NotFound, SafetyCheckFailed)  # a
 _EXISTING_CODES: Final = ("pool-exists", "network-exists", "image-exists", "vm-brought", "disk-brought")
 _MAX_NAME_LENGTH: Final = 63
 _UNFINISHED_VMS_LEVEL: Final = 3
+_DRILLS_LEVEL: Final = 3
 _UNFINISHED: Final = Conflict(
     "level-low", phrase("the VM was being cloned or deleted, and the cluster cannot continue that")
 )
@@ -298,7 +299,9 @@ async def import_node(
         rows = tuple(
             msgspec.structs.replace(row, network=network_names.get(row.network, row.network)) for row in vm.rows
         )
-        await _propose_with_free_name(propose, msgspec.structs.replace(vm, node=node, nics=nics, rows=rows), name, log)
+        schedules = tuple(each for each in vm.schedules if level >= _DRILLS_LEVEL or not each.what.startswith("drill"))
+        brought = msgspec.structs.replace(vm, node=node, nics=nics, rows=rows, schedules=schedules)
+        await _propose_with_free_name(propose, brought, name, log)
     in_use = await query_database(lambda reader: _known_volumes(reader, node))
     for disk in (*import_plan.disks, *(disk for disk in import_plan.remains if disk.path not in in_use)):
         await _propose_once(propose, msgspec.structs.replace(disk, node=node), log)

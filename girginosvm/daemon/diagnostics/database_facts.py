@@ -148,6 +148,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
                 max(0, now_ms - operation.since_ms) // 60_000,
             )
             for operation in operations.running_operations(reader, context.node)
+            if operation.kind != "vm.drill"  # a comparison takes hours, and nothing waits for it
         ),
         failover=failover_facts(reader, host_stats.system_uuid()),
     )

@@ -10,6 +10,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup_check.service import cancel_check
 from girginosvm.features.migration.commands import CancelMigration
 from girginosvm.features.operation.records import Operation, find_operation
+from girginosvm.features.proof.service import cancel_drill
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm_backup import runs as backup_runs
 from girginosvm.state.tx import Tx
@@ -77,7 +78,7 @@ def _cancel(tx: Tx, row: Operation) -> bool:
         return True
     if row.kind == backup_runs.KIND and row.state == "running":
         return backup_runs.cancel_by_user(tx, row.subject_id.partition("/")[0])
-    return cancel_check(tx, row.id) or tasks.request_cancellation(tx, row.id)
+    return cancel_drill(tx, row) or cancel_check(tx, row.id) or tasks.request_cancellation(tx, row.id)
 
 
 def _hint(row: Operation) -> Message:

@@ -312,9 +312,14 @@ def _live_part(options: VmOptions) -> dict[str, Any]:
     return {"limits": options.limits, "iso": options.iso, "boots_iso": options.boots_iso}
 
 
+@since(level=3, before=legacy.allow_tpm)
+def _allow_tpm(tx: Tx, row: Vm) -> None:
+    """Accept a TPM for a replicated VM, too."""
+
+
 def _require_firmware_on_all_nodes(tx: Tx, row: Vm, options: VmOptions) -> None:
     if options.tpm:
-        replicas.require_local_disks(tx, row, phrase("have a TPM"))
+        _allow_tpm(tx, row)
     for node in (row.node, *replicas.replica_nodes(tx, row.id)):
         require_firmware(tx, node, options)
 

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.host.pool_paths import default_format, lvm_names
+from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -16,7 +16,6 @@ from girginosvm.features.disk_change import service as changes
 from girginosvm.features.disk_change.tasks import AddReplicatedDisk, GrowReplicatedDisk, RemoveReplicatedDisk
 from girginosvm.features.hardware import legacy
 from girginosvm.features.migration.disks import target_path
-from girginosvm.features.replica import disks as replica_disks
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot import changed_disks
 from girginosvm.features.snapshot.service import require_no_snapshots
@@ -58,9 +57,7 @@ def _get_vm(tx: Tx, vm: str) -> Vm:
 
 @since(level=3, before=legacy.require_growable)
 def _require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
-    if replicas.uses_replicas(tx, row.id) and lvm_names(replica_disks.get_disk(tx, row.id, disk.n).backing)[0]:
-        hint = phrase("add another disk: girginosvm vm disk add {name} --size SIZE", name=row.name)
-        raise Conflict("disk-unsupported", phrase("a replicated disk on LVM cannot be enlarged"), hint=hint)
+    """Accept a disk in any kind of pool."""
 
 
 def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:

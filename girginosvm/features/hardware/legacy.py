@@ -25,6 +25,11 @@ def require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
         raise Conflict("disk-unsupported", phrase("a disk on LVM cannot be enlarged"), hint=hint)
 
 
+def allow_tpm(tx: Tx, row: Vm) -> None:
+    """Below level 3 a replicated VM has no TPM."""
+    replicas.require_local_disks(tx, row, phrase("have a TPM"))
+
+
 def request_iso_on_standby(tx: Tx, row: Vm, iso: str) -> None:
     """Below level 3 a replicated VM has no ISO image."""
     replicas.require_local_disks(tx, row, phrase("have an ISO image"))

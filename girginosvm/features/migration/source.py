@@ -52,6 +52,7 @@ from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready, why_not_released
 from girginosvm.features.snapshot.service import snapshots_of
+from girginosvm.features.tpm.transfer import report_last_tpm
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
@@ -168,7 +169,7 @@ class MigrationSource:
         """Complete the migration of a replicated VM that is off, as soon as this node has given its disks up."""
         context, waiting = self._context, Stopwatch(self._context)
         while not (reason := await context.read(lambda reader: reason_to_end(reader, row))):
-            reason = await why_not_released(context, row.vm)
+            reason = await why_not_released(context, row.vm) or await report_last_tpm(context, row.vm)
             if reason is None:
                 await propose_until_known(
                     context, CompleteMigration(vm=row.vm, node=context.node, generation=row.generation)

@@ -13,6 +13,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot import service as snapshots
 from girginosvm.features.storage.records import Pool
 from girginosvm.features.storage.space import bytes_on_file_system
+from girginosvm.features.tpm.service import forget_tpm
 from girginosvm.features.uefi.service import forget_variables
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_space
@@ -69,6 +70,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
         store_options(tx, vm.id, self._new_options(tx, vm))
         forget_variables(tx, vm.id)
+        forget_tpm(tx, vm.id)
         code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
         tx.event("vm.restored", "vm", vm.id, event_text(code, name=vm.name, backup=self.backup))
         return True

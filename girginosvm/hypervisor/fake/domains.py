@@ -21,6 +21,7 @@ from girginosvm.core.host.host_types import (
 )
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, not_responding
 from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
@@ -102,7 +103,7 @@ class FakeDomains:
     async def observe(self) -> tuple[ObservedDomain, ...]:
         """Return all domains, ordered by id."""
         await self._state.apply_faults("domains.observe")
-        records = self._state.section("domains").values()
+        records = [record for vm, record in self._state.section("domains").items() if vm != DRILL_VM]
         return tuple(sorted((_decode(record).observed() for record in records), key=lambda domain: domain.id))
 
     async def define(self, spec: DomainSpec) -> None:

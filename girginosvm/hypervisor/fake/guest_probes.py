@@ -7,6 +7,7 @@ import itertools
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.probe_types import GuestActivity, ProbedInterface
+from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.guest_probe.png import as_png
@@ -50,4 +51,5 @@ class FakeGuestProbes:
         return as_png(b"P6 720 400 255\n" + bytes(720 * 400 * 3))
 
     async def _running(self) -> set[str]:
-        return {domain.id for domain in await self._domains.observe() if domain.power is PowerState.RUNNING}
+        domains = (*await self._domains.observe(), self._domains.guest(DRILL_VM))
+        return {domain.id for domain in domains if domain and domain.power is PowerState.RUNNING}

@@ -16,7 +16,7 @@ import msgspec
 from girginosvm.core.host.host_shutdown import STOP_REASON, HostShutdown
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import NOT_RESPONDING
-from girginosvm.core.host.selftest_names import SELFTEST_VM
+from girginosvm.core.host.selftest_names import TRIAL_VMS
 from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.managed_domains import is_warm_standby, metadata_of, write_metadata
@@ -34,7 +34,7 @@ def list_domains(
     """Return all domains, ordered by id. ``ended_by_host`` has the ids of those whose QEMU was ended by a signal."""
     domains = []
     for domain in connection.listAllDomains(0):
-        if domain.UUIDString() == SELFTEST_VM:  # must not be reported to the cluster as an unmanaged VM
+        if domain.UUIDString() in TRIAL_VMS:  # must not be reported to the cluster as an unmanaged VM
             continue
         try:
             if not is_warm_standby(domain):

@@ -91,6 +91,37 @@ class LibvirtFirmwareStates:
         self._readings.pop(vm, None)
         await self._connection.call(f"keeping the UEFI variables of {vm}", move)
 
+    async def read_tpm(self, vm: str, *, generation: int | None = None) -> bytes:
+        """See ``FirmwareStates``."""
+        if generation is not None:
+            await self._find_file(vm, generation)
+        with _as_host_error("read the TPM"):
+            return await asyncio.to_thread(state_files.read_tpm, self._local(state_files.TPM_DIRECTORY) / vm)
+
+    async def restore_tpm(self, vm: str, state: bytes) -> None:
+        """See ``FirmwareStates``."""
+
+        def restore(connection: Any) -> None:
+            directory = self._local(state_files.TPM_DIRECTORY) / vm
+            with _as_host_error("restore the TPM"):
+                if find_running(connection, vm) is None and not state_files.read_tpm(directory):
+                    state_files.write_tpm(directory, state)
+
+        await self._connection.call(f"restoring the TPM of {vm}", restore)
+
+    async def set_tpm_aside(self, vm: str, directory: Path, *, generation: int) -> None:
+        """See ``FirmwareStates``."""
+
+        def move(connection: Any) -> None:
+            if (domain := find_domain(connection, vm)) is not None:
+                metadata = None if domain.isActive() else metadata_of(domain)
+                if metadata is None or metadata.generation > generation:
+                    return
+            with _as_host_error("keep the TPM"):
+                state_files.move_tpm(self._local(state_files.TPM_DIRECTORY) / vm, directory / TPM_FILE)
+
+        await self._connection.call(f"keeping the TPM of {vm}", move)
+
     async def copy(self, vm: str, clone: str) -> None:
         """See ``FirmwareStates``."""
         source, target = await self._find_file(vm), await self._find_file(clone)

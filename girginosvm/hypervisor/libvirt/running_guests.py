@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import libvirt
 
-from girginosvm.core.host.selftest_names import SELFTEST_VM
+from girginosvm.core.host.selftest_names import TRIAL_VMS
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domains import end_guest
 from girginosvm.hypervisor.libvirt.guest_agents import request_shutdown
@@ -73,7 +73,8 @@ class RunningGuests:
         domains = {
             domain.UUIDString(): domain for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
         }
-        domains.pop(SELFTEST_VM, None)
+        for vm in TRIAL_VMS:
+            domains.pop(vm, None)
         for vm in domains.keys() - self._known.keys():
             if vm in self._warm_standbys and domains[vm].state()[0] == libvirt.VIR_DOMAIN_PAUSED:
                 continue

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import libvirt
 
-from girginosvm.core.host.selftest_names import SELFTEST_VM
+from girginosvm.core.host.selftest_names import TRIAL_VMS
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.hypervisor.host_counters import read_host_counters
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
@@ -38,7 +38,7 @@ def _read(connection: Any) -> dict[str, Counters]:
     return {"": read_host_counters()} | {
         domain.UUIDString(): _counters(values)
         for domain, values in connection.getAllDomainStats(_GROUPS, _FLAGS)
-        if domain.UUIDString() != SELFTEST_VM and not is_warm_standby(domain)
+        if domain.UUIDString() not in TRIAL_VMS and not is_warm_standby(domain)
         if "block.0.rd.bytes" in values or not values.get("block.count")
     }
 

@@ -250,6 +250,20 @@ async def extend(path: str, size_bytes: int, extents: list[str]) -> None:
     await _change("lvextend", "--size", f"{size_bytes}b", path, *extents)
 
 
+async def reduce(path: str, size_bytes: int) -> None:
+    """Cut a volume off at this size, whatever it holds."""
+    command = ("lvreduce", "--force", "--yes", "--size", f"{size_bytes}b", path)
+    try:
+        await _change(*command, "--fs", "ignore")
+    except HostError:  # older releases of LVM lack that option, and look for no file system
+        await _change(*command)
+
+
+async def add_tag(path: str, tag: str) -> None:
+    """Give a volume a tag, unless it has it."""
+    await _change("lvchange", "--addtag", tag, path)
+
+
 async def mark_complete(path: str) -> None:
     """Declare that all data of the volume is on the disk."""
     await _change("lvchange", "--deltag", INCOMPLETE_TAG, path)

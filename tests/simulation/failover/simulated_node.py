@@ -23,6 +23,7 @@ from girginosvm.features.migration.reconciler import MigrationReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reconciler import ReplicaReconciler
+from girginosvm.features.tpm.reconciler import TpmReconciler
 from girginosvm.features.uefi.reconciler import UefiReconciler
 from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.warm_standby.reconciler import WarmStandbyReconciler
@@ -56,9 +57,10 @@ RECONCILERS = (
     FailoverReconciler,
     FailedStartReconciler,
     UefiReconciler,
+    TpmReconciler,
     WarmStandbyReconciler,
 )
-READS = ("observe", "read_variables", "problem", "progress", "facts", "networks")
+READS = ("observe", "read_variables", "read_tpm", "problem", "progress", "facts", "networks")
 COMMIT_TIMEOUT_S = 3
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
 

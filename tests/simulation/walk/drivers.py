@@ -19,7 +19,7 @@ from girginosvm.hypervisor.fake.vm_drivers import FakeSnapshots
 from tests.simulation.failover.simulated_drivers import MemoryState
 from tests.simulation.walk.loop import require_alive
 
-_READS = ("observe", "facts", "uses", "problem", "addresses", "sizes")
+_READS = ("observe", "facts", "uses", "problem", "addresses", "sizes", "read_tpm")
 _REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
 _COPIES = ("send", "copy_disks", "export", "receive")
 

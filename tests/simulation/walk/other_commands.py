@@ -65,6 +65,7 @@ LEFT_OUT = {
     "it changes no VM, only when a host counts as failed": {"liveness"},
     "the guests of the walk do not hang; a reset is a forced RebootVm": {"guest_probe"},
     "it changes no VM, and no walk lasts a week; see test_backup_checks.py": {"backup_check"},
+    "no walk lasts a month; see test_drills.py": {"BeginComparison"},
     "no host is rebooted, loses a link or waits ten minutes here; tests/simulation/failover has these": {
         *("host_shutdown", "ReportLostUplinks", "FailBackAutomatically"),
     },
@@ -76,6 +77,7 @@ LEFT_OUT = {
         "ExpireRequest",
         "ReportDiskChange",
         "CommitDiskChange",
+        *("ReportTpm", "MoveForDrill", "ReportDrill"),
         "ReportMigrationStep",
         "MoveAfterFailedStart",
         "ReplaceLostCopy",

@@ -1,15 +1,6 @@
 // Buttons that add, enlarge and remove the disks and network interfaces of a VM.
 import { number, t } from "../../i18n.js";
-import { rowsOf } from "../../store.js";
 import { changeButton, described, vmDialog } from "./vm_dialog.js";
-
-/** A button is an empty text if the user lacks its permission. The tab says why one is disabled. */
-const disabledIf = (isDisabled, button) => button && Object.assign(button, { disabled: Boolean(isDisabled) });
-
-/** Whether a disk is replicated onto logical volumes. It cannot be enlarged. */
-export const isReplicatedOnLvm = (disk) =>
-  disk.path.startsWith("/dev/drbd") &&
-  [...rowsOf("pools").values()].some((pool) => pool.name === disk.pool && pool.kind !== "directory");
 
 export function addDiskButton(vm) {
   const formOptions = { overrides: { pool: { "x-form": { empty: "disk-add.same-pool" } } } };
@@ -27,7 +18,7 @@ export function diskButtons(vm, disk) {
   const enlarge = () => vmDialog(vm, "GrowDisk", "disk-grow", { ...options, formOptions, isReady });
   const remove = () => vmDialog(vm, "DetachDisk", "disk-detach", { ...options, danger: true, name: vm.name });
   return [
-    disabledIf(isReplicatedOnLvm(disk), changeButton(t("disk-grow"), "vm.change", enlarge, label)),
+    changeButton(t("disk-grow"), "vm.change", enlarge, label),
     disk.number > 0 && changeButton(t("device.remove"), "vm.change", remove, label),
   ];
 }

@@ -26,7 +26,6 @@ import {
   addDiskButton,
   addInterfaceButton,
   diskButtons,
-  isReplicatedOnLvm,
   removeInterfaceButton,
   resetNetworkButton,
 } from "./vm_devices.js";
@@ -235,11 +234,10 @@ export function disksTab(vm, details) {
         fact(t("col.image"), disk.image, t(disk.full_copy ? "disk.whole" : "disk.overlay")),
       ),
       !vm.adopted && deviceActions(diskButtons(vm, disk)),
-      !vm.adopted && isReplicatedOnLvm(disk) && h("p", { class: "muted small pad" }, t("blocked.lvm")),
     ),
   );
   if (vm.adopted) return [...disks, adoptedNote()];
-  const copies = details.tpm ? h("p", { class: "muted" }, t("tpm.not-replicated")) : replicaSection(vm);
+  const copies = replicaSection(vm);
   const add = addDiskButton(vm);
   if (rowsOf("replicas").has(vm.id)) return [copies, ...disks, add && h("div", {}, add)];
   return [vm.snapshots > 0 && add && snapshotsNote(vm), ...disks, add && h("div", {}, add), copies];

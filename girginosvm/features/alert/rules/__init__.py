@@ -10,6 +10,7 @@ from girginosvm.features.alert.lifecycle import RuleSettings
 from girginosvm.features.alert.rules import (
     backups,
     channels,
+    drills,
     findings,
     licences,
     nodes,
@@ -25,7 +26,7 @@ from girginosvm.state.records import Database
 
 RULES: Final = {
     rule.name: rule
-    for module in (nodes, racks, findings, storage, vms, updates, licences, portal, backups, channels, quotas)
+    for module in (nodes, racks, findings, storage, vms, drills, updates, licences, portal, backups, channels, quotas)
     for rule in module.RULES
 }
 

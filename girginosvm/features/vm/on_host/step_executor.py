@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.tpm import transfer as tpm
 from girginosvm.features.uefi import transfer as uefi
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
@@ -139,7 +140,7 @@ class StepExecutor:
                 await self._remove_files(vm, paths)
 
     async def _start(self, vm: DesiredVm) -> None:
-        await self._restore_variables(vm)
+        await self._restore_firmware(vm)
         await self._context.host.domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests)
 
     async def _activate_warm_standby(self, vm: DesiredVm) -> bool:
@@ -161,13 +162,17 @@ class StepExecutor:
     async def _define(self, vm: DesiredVm) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.set_outdated_variables_aside(self._context, vm.id)
+        if vm.options.tpm:
+            await tpm.set_outdated_tpm_aside(self._context, vm.id)
         async with self._context.warm_standbys.lock(vm.id):
             await self._context.host.domains.define(self.domain_spec(vm))
-        await self._restore_variables(vm)
+        await self._restore_firmware(vm)
 
-    async def _restore_variables(self, vm: DesiredVm) -> None:
+    async def _restore_firmware(self, vm: DesiredVm) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.restore_variables(self._context, vm.id)
+        if vm.options.tpm:
+            await tpm.restore_tpm(self._context, vm.id)
 
     async def _examine_adopted(self, vm: DesiredVm) -> None:
         """Only the adoption itself waits for this. Each later request tries again, but must reach the VM anyway."""

@@ -1,6 +1,6 @@
-"""Keeps the serial console log and the UEFI variables that a VM has left on a host from which it was taken over.
+"""Keeps the serial console log, UEFI variables and TPM that a VM has left on a host from which it was taken over.
 
-The log may say why the host has failed. The variables may be newer than those that the VM got on its new host.
+The log may say why the host has failed. The others may be newer than those that the VM got on its new host.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ async def keep_takeover_files(context: NodeContext, vm: str, generation: int) ->
     """Move them into a directory of their own. The VM must be off on this host."""
     directory = context.takeover_path(vm, generation)
     await context.host.firmware.set_variables_aside(vm, directory, generation=generation)
+    await context.host.firmware.set_tpm_aside(vm, directory, generation=generation)
     for path in serial_log.log_files(context.serial_log_path(vm)):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         shutil.move(path, directory / path.name)

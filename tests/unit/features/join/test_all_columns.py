@@ -28,7 +28,7 @@ TABLES_LEFT_OUT = {
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
     "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "failback_vm", "former_node"},
     "an administrator of the new cluster has to allow it": {"api_access"},
-    "its standby node is in the old cluster": {"restore_replication"},
+    "its standby node is in the old cluster": {"restore_replication", "vm_tpm", "drill_run", "drill_result"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},

@@ -23,6 +23,7 @@ from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
+from girginosvm.features.drill.commands import BeginComparison, MoveForDrill, ReportDrill
 from girginosvm.features.failback.commands import FailBackAutomatically
 from girginosvm.features.firewall.commands import ReportFirewalls
 from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHungGuest
@@ -62,6 +63,7 @@ from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.expiry import ExpireDisks
 from girginosvm.features.storage_health.commands import ReportStorageHealth
+from girginosvm.features.tpm.commands import ReportTpm
 from girginosvm.features.uefi.commands import ReportUefiVariables
 from girginosvm.features.update.reports import ReportNodeUpdate
 from girginosvm.features.usage.commands import AdjustThrottle, ReportTraffic
@@ -159,6 +161,10 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportRelease": lambda: ReportRelease(node=NODE, release="0.2.0", level=2),
     "ReportProcessor": lambda: ReportProcessor(node=NODE, processor=PROCESSOR),
     "ReportUefiVariables": lambda: ReportUefiVariables(vm="v", node=NODE, generation=1),
+    "ReportTpm": lambda: ReportTpm(vm="v", node=NODE, generation=1),
+    "BeginComparison": lambda: BeginComparison(vm="v", node=NODE),
+    "MoveForDrill": lambda: MoveForDrill(vm="v", node=NODE, drill=1),
+    "ReportDrill": lambda: ReportDrill(vm="v", node=NODE, drill=1, result="passed"),
     "ReportCenter": lambda: ReportCenter(node=NODE),
     "ReportPortal": lambda: ReportPortal(node=NODE),
     "RecordRecovery": lambda: RecordRecovery(

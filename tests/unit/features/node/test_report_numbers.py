@@ -54,6 +54,8 @@ UNNUMBERED = {
     "ReportNetworkGap",  # the longest one counts
     "ReportGuestProbe",  # is repeated until the database has it
     "ReportUefiVariables",  # has a generation, and is repeated until the database has it
+    "ReportTpm",  # has a generation, and is repeated until the database has it
+    "ReportDrill",  # names the log index of its request
     "ReportAnnouncement",  # names the request that it answers
     "ReportAcceptance",  # names the log index of its request
     "ReportAdoptedVm",  # is sent once

@@ -211,12 +211,13 @@ def test_secure_boot_needs_uefi(engine):
     assert "needs the firmware UEFI" in refusal(engine.run, ChangeVm(vm=vm, firmware="bios")).detail
 
 
-def test_tpm_and_replication_exclude_each_other(engine):
+def test_tpm_and_replication_are_combined_in_either_order(engine):
     with_tpm, replicated = run_vm(engine, "a", "", tpm=True), run_vm(engine, "b", "")
-    assert refusal(replicate, engine, with_tpm).code == "tpm-not-replicated"
+    replicate(engine, with_tpm)
     replicate(engine, replicated)
     stop(engine, replicated)
-    assert refusal(engine.run, ChangeVm(vm=replicated, tpm=True)).code == "replica-exists"
+    engine.run(ChangeVm(vm=replicated, tpm=True))
+    assert len(engine.rows("SELECT vm FROM replica_set JOIN vm_option USING (vm) WHERE options ->> 'tpm'")) == 2
 
 
 async def test_other_vms_keep_off_used_cores_but_not_those_kept_for_a_failover(engine, tmp_path):

@@ -9,6 +9,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.leases import macs
 from girginosvm.features.network.records import get_network
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
@@ -19,6 +20,24 @@ from girginosvm.features.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 MAX_INTERFACES: Final = 8
+
+
+def require_usable_network(tx: Tx, vm: Vm, network: str) -> None:
+    """Raise Conflict if a node of the VM lacks the network, or if the VM lacks the firewall that it needs there."""
+    unsuitable = networks.nodes_without(tx, [network])
+    for node in (vm.node, *replicas.replica_nodes(tx, vm.id)):
+        if node in unsuitable:
+            name = get_network(tx, network).name
+            detail = phrase("node {node} does not have network {name}", node=nodes.node_name(tx, node), name=name)
+            raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
+    firewalls.require_chosen_policy(tx, vm, network)
+
+
+def missing_interface(vm: Vm, number: int) -> NotFound:
+    """Return the error for a number that no interface of the VM has."""
+    detail = phrase("VM {name} has no interface {number}", name=vm.name, number=number)
+    hint = phrase("girginosvm vm show {name} lists its interfaces", name=vm.name)
+    return NotFound("interface-missing", detail, hint=hint)
 
 
 def _delete_interface(tx: Tx, vm: str, mac: str) -> None:
@@ -50,7 +69,7 @@ class AttachInterfaceTask(tasks.Task, frozen=True, kw_only=True):
     audit="add an interface to VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
     examples=("girginosvm vm nic add web01 --network acme-net",),
 )
 class AddInterface(Command, frozen=True, kw_only=True):
@@ -61,6 +80,7 @@ class AddInterface(Command, frozen=True, kw_only=True):
     network: Annotated[NameOrId, field("Its network.", resource="network")]
     address: Annotated[str, field("IPv4 address; empty: the next free one.", max_length=15)] = ""
     address6: Annotated[str, field("IPv6 address or /64; empty: the next free one.", max_length=49)] = ""
+    mac: Annotated[str, field("MAC address; empty: a generated one.", max_length=32, since=2)] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = tasks.get_own_vm(tx, self.vm)
@@ -75,14 +95,9 @@ class AddInterface(Command, frozen=True, kw_only=True):
                     max_interfaces=MAX_INTERFACES,
                 ),
             )
-        unsuitable = networks.nodes_without(tx, [self.network])
-        for node in (row.node, *replicas.replica_nodes(tx, self.vm)):
-            if node in unsuitable:
-                name = get_network(tx, self.network).name
-                detail = phrase("node {node} does not have network {name}", node=nodes.node_name(tx, node), name=name)
-                raise Conflict("network-unavailable", detail, hint=f"girginosvm net show {name}")
-        firewalls.require_chosen_policy(tx, row, self.network)
-        addresses = {"address": self.address, "address6": self.address6}
+        require_usable_network(tx, row, self.network)
+        mac = self.mac and macs.check_chosen(tx, self.mac)
+        addresses = {"address": self.address, "address6": self.address6, "mac": mac}
         nic = networks.lease(tx, self.network, vm=self.vm, nic=number, project=row.project, **addresses)
         tap = tap_name(self.vm, number)
         rows.insert_nic(tx, Nic(vm=self.vm, n=number, network=self.network, mac=nic.mac, address=nic.address, tap=tap))
@@ -125,10 +140,5 @@ class RemoveInterface(Command, frozen=True, kw_only=True):
         row = tasks.get_own_vm(tx, self.vm)
         nic = tx.one("SELECT mac FROM vm_nic WHERE vm = ? AND n = ?", (self.vm, self.number))
         if nic is None:
-            hint = phrase("girginosvm vm show {name} lists its interfaces", name=row.name)
-            raise NotFound(
-                "interface-missing",
-                phrase("VM {name} has no interface {number}", name=row.name, number=self.number),
-                hint=hint,
-            )
+            raise missing_interface(row, self.number)
         return tasks.start_task(tx, row, DetachInterfaceTask(mac=nic["mac"]))

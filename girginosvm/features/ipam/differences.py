@@ -66,11 +66,12 @@ def find_differences(
         if is_complete and reservation.mac and text not in in_use and not _belongs_to_vm(db, reservation.mac):
             yield Difference("unused-reservation", name, text, reservation.mac, reservation.note)
     leases = networks.leased_addresses(db, network.id)
-    for mac, text in leases.items():
-        if mac not in by_mac or by_mac[mac].address != text:
+    for mac, text in leases:
+        if mac not in by_mac or text not in by_mac[mac].assigned:
             yield Difference("unused-lease", name, text, mac)
+    leased = set(leases)
     for mac, nic in by_mac.items():
-        if nic.address and leases.get(mac) != nic.address:
+        if nic.address and (mac, nic.address) not in leased:
             yield Difference("missing-lease", name, nic.address, mac, _vm_name(db, nic))
 
 

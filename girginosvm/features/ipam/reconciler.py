@@ -49,7 +49,7 @@ class AnnouncementReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
-        self._running: set[str] | None = None  # MAC addresses
+        self._running: set[tuple[str, ...]] | None = None  # MAC address, bridge and addresses of each interface
         self._repeats: dict[str, int] = {}  # how many are left, by MAC address
         self._forgotten = 0  # the newest request for which neighbour entries were deleted
         self._advertisements: tuple[RouterAdvertisement, ...] = ()
@@ -62,7 +62,8 @@ class AnnouncementReconciler:
         leases = await self._context.host.leases.observe()
         closed = {vm for vm, lease in leases.items() if lease.spec and lease.spec.closed}
         reachable = [nic for nic in nics if nic.vm not in closed]
-        now_ms, running = self._context.clock.monotonic_ms(), {nic.mac for nic in reachable}
+        now_ms = self._context.clock.monotonic_ms()
+        running = {(nic.mac, nic.network.bridge, *nic.assigned) for nic in reachable}
         for request, addresses in requests.items():
             if request.requested > self._forgotten:
                 with queue.isolate(f"VM {request.vm}"):  # the entries expire by themselves
@@ -72,7 +73,7 @@ class AnnouncementReconciler:
                 queue.submit(
                     request.vm, partial(self._carry_out, request, [nic for nic in nics if nic.vm == request.vm])
                 )
-        new = set() if self._running is None else running - self._running
+        new = set() if self._running is None else {mac for mac, *_ in running - self._running}
         self._running, self._repeats = running, self._repeats | dict.fromkeys(new, _REPEATS)
         if new or (self._repeats and now_ms >= self._next_repeat_ms):
             due = [nic for nic in nics if nic.mac in self._repeats]

@@ -117,7 +117,8 @@ class ReserveAddress(Command, frozen=True, kw_only=True):
                 "{address} is not an address of network {network}", address=repr(self.address), network=network.name
             )
             raise Invalid("address-outside", detail, errors=(field_error("/address", detail),))
-        for nic in interfaces(tx, "network.id = ? AND ? IN (address, address6)", self.network, text):
+        has_address = "network.id = ?1 AND (?2 IN (address, address6) OR instr(' ' || secondary || ' ', ?3))"
+        for nic in interfaces(tx, has_address, self.network, text, f" {text} "):
             raise Conflict(
                 "address-taken",
                 phrase("{value} is already assigned to VM {vm}", value=text, vm=get_vm(tx, nic.vm).name),

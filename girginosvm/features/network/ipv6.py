@@ -10,7 +10,7 @@ from girginosvm.core.host.networks import eui64_address, parse_address
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network import expected_leases, released
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
-from girginosvm.features.network.records import Network
+from girginosvm.features.network.records import Network, position_column
 from girginosvm.features.network.reservations import is_reserved, require_not_reserved
 from girginosvm.state.tx import Tx
 
@@ -30,20 +30,24 @@ def lease_text(network: Network, address: ipaddress.IPv4Address | ipaddress.IPv6
     return str(ipaddress.ip_network((address, 64), strict=False) if is_part_of_prefix else address)
 
 
-def assign_ipv6(tx: Tx, network: Network, *, vm: str, nic: int, mac: str, requested: str = "") -> None:
-    """Assign the requested lease or the one that has been free longest, if the network has IPv6."""
+def assign_ipv6(
+    tx: Tx, network: Network, *, vm: str, nic: int, mac: str, requested: str = "", position: int = 0
+) -> str:
+    """Assign and return the requested lease or the one that has been free longest, if the network has IPv6."""
     if not network.cidr6:
-        if requested:
+        if requested or position:
             detail = phrase("network {network} does not assign IPv6 addresses", network=network.name)
             raise Invalid("address-unmanaged", detail, errors=(field_error("/address6", detail),))
-        return
+        return ""
     net = ipaddress.IPv6Network(network.cidr6)
-    if network.slaac and not _bits(network):
+    if network.slaac and not _bits(network) and not position:
         requested = requested or str(eui64_address(network.cidr6, mac))
     number = _requested_number(tx, network, net, requested) if requested else _longest_free_number(tx, network, net)
     text = lease_text(network, net[number << _bits(network)])
     counted = number if number <= _MAX_NUMBER else None
-    tx.insert("lease6", network=network.id, number=counted, text=text, mac=mac, vm=vm, nic=nic, at_ms=tx.log_time_ms)
+    holder = {"mac": mac, "vm": vm, "nic": nic, **position_column(position)}
+    tx.insert("lease6", network=network.id, number=counted, text=text, at_ms=tx.log_time_ms, **holder)
+    return text
 
 
 def _bits(network: Network) -> int:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import msgspec
 
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.network_types import (
     BridgeSpec,
+    Endpoint,
     HostNetworkUsage,
     InterfaceFilter,
     NetworkSpec,
@@ -107,6 +111,29 @@ def connectable_taps(
     return tuple(
         spec for spec in taps if (spec.tap, spec.mac) in filtered and (spec.tap, spec.mac, spec.bridge) in running
     )
+
+
+def routing_within_leases(
+    routing: RoutingSpec, taps: tuple[TapSpec, ...], leases: Iterable[ObservedLease]
+) -> RoutingSpec:
+    """Return the routing without the new addresses of protected VMs that their lease does not have yet.
+
+    The host would go on answering for such an address after its VM was taken over.
+    """
+    by_subject = {subject: lease for lease in leases if lease.spec for subject in lease.spec.subjects}
+    by_mac = {spec.mac: by_subject[spec.tap] for spec in taps if spec.tap in by_subject}
+
+    def covered(endpoint: Endpoint) -> Endpoint:
+        if (lease := by_mac.get(endpoint.mac)) is None:
+            return endpoint
+        addresses = tuple(text for text in endpoint.addresses if lease.covers([text.partition("/")[0]]))
+        return msgspec.structs.replace(endpoint, addresses=addresses)
+
+    networks = tuple(
+        msgspec.structs.replace(each, endpoints=tuple(map(covered, each.endpoints))) if each.kind == "routed" else each
+        for each in routing.networks
+    )
+    return msgspec.structs.replace(routing, networks=networks)
 
 
 def routing_for_guests(routing: RoutingSpec, macs: frozenset[str]) -> RoutingSpec:

@@ -23,6 +23,7 @@ _CONFLICT_CHECK_MS: Final = 300_000
 # How long a bridge of the host may be missing before we create one. NetworkManager deletes a bridge while its
 # connection is down, and would find ours in its place.
 _HOST_BRIDGE_WAIT_MS: Final = 300_000
+_LEASE_CHECK_S: Final = 0.25
 
 
 class NetworkReconciler:
@@ -57,6 +58,12 @@ class NetworkReconciler:
         """Run one round. A network that fails does not stop the others."""
         queue.keep_running("events", self._follow_events)
         desired = await self._load()
+        leases = await self._context.host.leases.observe()
+        routing = plans.routing_within_leases(desired.routing, desired.taps, leases.values())
+        wait_s = await self._apply(msgspec.structs.replace(desired, routing=routing), queue)
+        return wait_s if routing == desired.routing else _LEASE_CHECK_S
+
+    async def _apply(self, desired: DesiredNetworks, queue: WorkQueue) -> float | None:
         was_repaired, now_ms = await self._protect_management(), self._context.clock.monotonic_ms()
         if desired == self._reached and not (was_repaired or self._has_host_changed) and now_ms < self._next_check_ms:
             return (self._next_check_ms - now_ms) / 1000

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database, Record, to_record
+from girginosvm.state.versions import since
+
+# Of one interface. One rule of its filter names all its IPv6 addresses, and the kernel limits the size of a rule.
+MAX_SECONDARY_ADDRESSES: Final = 32
 
 
 class AddressSpace(Record, frozen=True, kw_only=True):
@@ -55,11 +59,17 @@ class Interface(Record, frozen=True, kw_only=True):
     address: str
     address6: str
     network: Network
+    secondary: tuple[str, ...] = ()
+
+    @property
+    def primary(self) -> tuple[str, ...]:
+        """Its primary IPv4 and IPv6 lease, as far as it has them."""
+        return tuple(filter(None, (self.address, self.address6)))
 
     @property
     def assigned(self) -> tuple[str, ...]:
-        """Its IPv4 and its IPv6 lease, as far as it has them."""
-        return tuple(filter(None, (self.address, self.address6)))
+        """All its leases, the primary ones first."""
+        return (*self.primary, *self.secondary)
 
 
 def find_network(db: Database, network: str) -> Network | None:
@@ -93,13 +103,30 @@ def all_networks(db: Database) -> list[Network]:
 def interfaces(db: Database, condition: str, *params: str) -> list[Interface]:
     """Return the interfaces that meet an SQL condition on ``vm``, ``vm_nic`` and ``network``, in order of tap."""
     rows = db.all(
-        "SELECT network.*, vm_nic.vm, vm.node AS vm_node, n, mac, tap, address, "
-        "ifnull((SELECT text FROM lease6 WHERE lease6.mac = vm_nic.mac), '') AS address6 "
+        f"SELECT network.*, vm_nic.vm, vm.node AS vm_node, n, mac, tap, address, {_lease_columns(db)} "
         "FROM vm JOIN vm_nic ON vm_nic.vm = vm.id JOIN network ON network.id = vm_nic.network "
         f"WHERE {condition} ORDER BY tap, mac",
         params,
     )
-    return [to_record(Interface, row | {"network": row}) for row in rows]
+    return [to_record(Interface, row | {"network": row, "secondary": row["secondary"].split()}) for row in rows]
+
+
+def _single_lease_columns(db: Database) -> str:
+    return "ifnull((SELECT text FROM lease6 WHERE lease6.mac = vm_nic.mac), '') AS address6, '' AS secondary"
+
+
+@since(level=3, before=_single_lease_columns)
+def _lease_columns(db: Database) -> str:
+    return """ifnull((SELECT text FROM lease6 l WHERE l.mac = vm_nic.mac AND position = 0), '') AS address6,
+      concat_ws(' ',
+        (SELECT group_concat(text, ' ' ORDER BY position) FROM lease l WHERE l.mac = vm_nic.mac AND position > 0),
+        (SELECT group_concat(text, ' ' ORDER BY position) FROM lease6 l WHERE l.mac = vm_nic.mac AND position > 0)
+      ) AS secondary"""
+
+
+def position_column(position: int) -> dict[str, int]:
+    """Return the column for the position of a new lease. Below feature level 3 there is none, and all have 0."""
+    return {"position": position} if position else {}
 
 
 def interfaces_of(db: Database, vm: str) -> list[Interface]:

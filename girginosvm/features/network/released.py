@@ -16,17 +16,19 @@ from girginosvm.state.versions import since
 # In a NAT network, a VM of another node may have the same address.
 _RECORD: Final = """
 INSERT OR REPLACE INTO released_address
-SELECT network, 4, address, ?3, ?4 FROM lease WHERE vm = ?1 AND ?2 IN ('', mac) AND NOT EXISTS (
+SELECT network, 4, address, ?3, ?4 FROM lease WHERE vm = ?1 AND ?2 IN ('', mac) AND ifnull(text = ?5, 1)
+AND NOT EXISTS (
   SELECT 1 FROM lease other WHERE other.network = lease.network AND other.address = lease.address
   AND other.mac <> lease.mac)
 UNION ALL SELECT network, 6, number, ?3, ?4 FROM lease6 WHERE vm = ?1 AND ?2 IN ('', mac) AND number IS NOT NULL
+  AND ifnull(text = ?5, 1)
 ORDER BY 1, 2, 3"""
 
 
 @since(level=3)
-def record(tx: Tx, vm: str, mac: str) -> None:
-    """Note the addresses of a VM, or of one of its interfaces, whose leases are about to be deleted."""
-    tx.execute(_RECORD, (vm, mac, tx.index, tx.log_time_ms))
+def record(tx: Tx, vm: str, mac: str, text: str | None = None) -> None:
+    """Note the addresses whose leases are about to be deleted: all of a VM or of an interface, or only ``text``."""
+    tx.execute(_RECORD, (vm, mac, tx.index, tx.log_time_ms, text))
 
 
 def record_all_without_vm(tx: Tx) -> None:

@@ -137,4 +137,38 @@ END;
         level=3,
     ),
     SchemaChange(8, "CREATE INDEX network_project ON network (project);\n", level=3),
+    # An interface can have several leases. Its primary ones have the position 0.
+    SchemaChange(
+        9,
+        """
+CREATE TABLE lease_before AS SELECT * FROM lease;
+DROP TABLE lease;
+CREATE TABLE lease (
+  network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, position INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (network, address, mac), UNIQUE (mac, position)
+) STRICT, WITHOUT ROWID;
+INSERT INTO lease SELECT *, 0 FROM lease_before ORDER BY mac;
+DROP TABLE lease_before;
+CREATE INDEX lease_vm ON lease (vm, nic);
+CREATE INDEX lease_order ON lease (address, mac);
+CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
+  DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
+END;
+CREATE TABLE lease6_before AS SELECT * FROM lease6;
+DROP TABLE lease6;
+CREATE TABLE lease6 (
+  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, position INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (mac, position), UNIQUE (network, number), UNIQUE (text, network)
+) STRICT, WITHOUT ROWID;
+INSERT INTO lease6 SELECT *, 0 FROM lease6_before ORDER BY mac;
+DROP TABLE lease6_before;
+CREATE INDEX lease6_vm ON lease6 (vm, nic);
+CREATE TRIGGER lease6_added AFTER INSERT ON lease6 BEGIN
+  DELETE FROM released_address WHERE network = new.network AND version = 6 AND number = new.number;
+END;
+""",
+        level=3,
+    ),
 )

@@ -1,6 +1,5 @@
 """Assigns addresses and MAC addresses to the interfaces of VMs, and releases them. Other features call this."""
 
-import hashlib
 import ipaddress
 from collections.abc import Iterable
 from typing import Final
@@ -14,6 +13,7 @@ from girginosvm.features.network import expected_leases, legacy, released, reser
 from girginosvm.features.network.addresses import LeaseCount, lowest_free
 from girginosvm.features.network.definition import prefixes
 from girginosvm.features.network.ipv6 import assign_ipv6, guest_address
+from girginosvm.features.network.leases.macs import generate as generate_mac
 from girginosvm.features.network.overlaps import node_addresses
 from girginosvm.features.network.records import (
     Interface,
@@ -22,6 +22,7 @@ from girginosvm.features.network.records import (
     get_network,
     interfaces,
     networks_on_bridge,
+    position_column,
 )
 from girginosvm.features.node.messages import PlacementMessage
 from girginosvm.state.reader import Reader
@@ -43,8 +44,13 @@ class Lease(msgspec.Struct, frozen=True):
     mtu: int
 
 
-def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: str = "", address6: str = "") -> Lease:
-    """Assign a MAC address, and the requested addresses, or those of a network that have been free longest."""
+def lease(
+    tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: str = "", address6: str = "", mac: str = ""
+) -> Lease:
+    """Assign the requested addresses, or those of a network that have been free longest.
+
+    ``mac`` is the result of ``macs.check_chosen``. Without it, one is generated.
+    """
     network = get_network(tx, network_id)
     if network.project not in ("", project):
         detail = phrase(
@@ -54,21 +60,31 @@ def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: 
             other_project=project,
         )
         raise Invalid("network-invalid", detail, errors=(field_error("/network", detail),))
-    mac = _mac(tx, vm, nic)
-    text = ""
-    if network.cidr:
-        number = _check_requested_address(tx, network, address) if address else _longest_free_address(tx, network)
-        text = _insert_lease(tx, network.id, number, vm=vm, nic=nic, mac=mac)
-    elif address:
-        detail = phrase("network {network} does not assign addresses: leave the address out", network=network.name)
-        raise Invalid("address-unmanaged", detail, errors=(field_error("/address", detail),))
+    mac = mac or generate_mac(tx, vm, nic)
+    text = assign_ipv4(tx, network, vm=vm, nic=nic, mac=mac, requested=address)
     assign_ipv6(tx, network, vm=vm, nic=nic, mac=mac, requested=address6)
     return Lease(network.id, network.bridge, mac, text, network.mtu)
 
 
-def _insert_lease(tx: Tx, network: str, number: int, *, vm: str, nic: int, mac: str) -> str:
-    text = str(ipaddress.IPv4Address(number))
-    tx.insert("lease", network=network, address=number, text=text, mac=mac, vm=vm, nic=nic, at_ms=tx.log_time_ms)
+def assign_ipv4(
+    tx: Tx, network: Network, *, vm: str, nic: int, mac: str, requested: str = "", position: int = 0
+) -> str:
+    """Assign and return the requested address or the one that has been free longest, if the network has IPv4."""
+    if network.cidr:
+        number = _check_requested_address(tx, network, requested) if requested else _longest_free_address(tx, network)
+        return _insert_lease(tx, network.id, number, vm=vm, nic=nic, mac=mac, position=position)
+    if position:
+        detail = phrase("network {network} does not assign IPv4 addresses", network=network.name)
+    elif requested:
+        detail = phrase("network {network} does not assign addresses: leave the address out", network=network.name)
+    else:
+        return ""
+    raise Invalid("address-unmanaged", detail, errors=(field_error("/address", detail),))
+
+
+def _insert_lease(tx: Tx, network: str, number: int, *, vm: str, nic: int, mac: str, position: int = 0) -> str:
+    text, holder = str(ipaddress.IPv4Address(number)), {"mac": mac, "vm": vm, "nic": nic, **position_column(position)}
+    tx.insert("lease", network=network, address=number, text=text, at_ms=tx.log_time_ms, **holder)
     return text
 
 
@@ -164,11 +180,13 @@ def _contains(network: Network, address: str) -> bool:
         return False
 
 
-def import_lease(tx: Tx, network: str, address: str, *, vm: str, node: str, nic: int, mac: str) -> None:
+def import_lease(
+    tx: Tx, network: str, address: str, *, vm: str, node: str, nic: int, mac: str, position: int = 0
+) -> None:
     """Store the address of a VM that is imported with its node. Raises Conflict ``address-taken``."""
     number = ipaddress.IPv4Address(address)
     _check_imported_address(tx, network, number, node)
-    _insert_lease(tx, network, int(number), vm=vm, nic=nic, mac=mac)
+    _insert_lease(tx, network, int(number), vm=vm, nic=nic, mac=mac, position=position)
 
 
 @since(level=_NAT_PER_HOST_LEVEL)
@@ -209,24 +227,25 @@ def release(tx: Tx, vm: str, *, mac: str = "") -> None:
 def _record_holders(tx: Tx, table: str, vm: str, mac: str) -> None:
     tx.execute(
         f"INSERT OR REPLACE INTO lease_history {holders_sql(table, '?3')} "
-        "WHERE vm = ?1 AND ?2 IN ('', mac) ORDER BY mac",
+        "WHERE vm = ?1 AND ?2 IN ('', mac) ORDER BY mac, text",
         (vm, mac, tx.log_time_ms),
     )
 
 
-def leased_addresses(db: Database, network: str) -> dict[str, str]:
-    """Return the IPv4 leases of a network, by MAC address, without those that are reserved for missing VMs."""
+def leased_addresses(db: Database, network: str) -> list[tuple[str, str]]:
+    """Return MAC and IPv4 address of each lease of a network, except those that are reserved for missing VMs."""
     sql = (
         "SELECT mac, text FROM lease WHERE network = ? "
-        "AND vm NOT IN (SELECT vm FROM expected_vm WHERE state = 'missing') ORDER BY mac"
+        "AND vm NOT IN (SELECT vm FROM expected_vm WHERE state = 'missing') ORDER BY mac, address"
     )
-    return db.mapping(sql, (network,))
+    return [(row["mac"], row["text"]) for row in db.all(sql, (network,))]
 
 
 def recreate_lease(tx: Tx, mac: str, address: str) -> None:
     """Store the lease of an interface that has this IPv4 address without one."""
     tx.execute(
-        "INSERT OR REPLACE INTO lease SELECT network, ?, address, mac, vm, n, ? FROM vm_nic WHERE mac = ?",
+        "INSERT OR REPLACE INTO lease (network, address, text, mac, vm, nic, at_ms) "
+        "SELECT network, ?, address, mac, vm, n, ? FROM vm_nic WHERE mac = ?",
         (int(ipaddress.IPv4Address(address)), tx.log_time_ms, mac),
     )
 
@@ -355,7 +374,7 @@ def _check_free(tx: Tx, network: Network, number: ipaddress.IPv4Address, node: s
     only_on_node = bool(node) and network.kind == "nat" and tx.level >= _NAT_PER_HOST_LEVEL
     taken = tx.one(
         "SELECT vm.id, vm.name FROM lease JOIN vm ON vm.id = lease.vm WHERE network = ? AND address = ? "
-        "AND (vm.node = ? OR NOT ?) ORDER BY mac LIMIT 1",
+        "AND (vm.node = ? OR NOT ?) ORDER BY network, address, mac LIMIT 1",
         (network.id, int(number), node, only_on_node),
     )
     if taken is not None:
@@ -365,13 +384,3 @@ def _check_free(tx: Tx, network: Network, number: ipaddress.IPv4Address, node: s
                 "{number} is already assigned to VM {taken} ({id})", number=number, taken=taken["name"], id=taken["id"]
             ),
         )
-
-
-def _mac(tx: Tx, vm: str, nic: int) -> str:
-    """Return QEMU's prefix 52:54:00 and 24 bits of a hash of the VM's id. If that is taken, try another hash."""
-    for attempt in range(256):
-        digest = hashlib.sha256(f"{vm}/{nic}/{attempt}".encode()).digest()
-        mac = "52:54:00:" + ":".join(f"{byte:02x}" for byte in digest[:3])
-        if tx.one("SELECT 1 FROM vm_nic WHERE mac = ?", (mac,)) is None and not expected_leases.has_mac(tx, mac):
-            return mac
-    raise ResourceExhausted("macs-exhausted", phrase("no free MAC address was found in 256 attempts"))

@@ -15,4 +15,18 @@ CREATE TABLE reverse_name (
 """,
         level=3,
     ),
+    # The VM may get the address again, also as a private one in a VPC.
+    SchemaChange(
+        2,
+        """
+CREATE TRIGGER reverse_name_released AFTER DELETE ON lease BEGIN
+  DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text
+    AND (SELECT kind FROM network WHERE id = old.network) <> 'vpc';
+END;
+CREATE TRIGGER reverse_name_released6 AFTER DELETE ON lease6 BEGIN
+  DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text;
+END;
+""",
+        level=3,
+    ),
 )

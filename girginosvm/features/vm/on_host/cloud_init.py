@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from girginosvm.core.host.host_types import GuestRoute
+from girginosvm.features.network.ipv6 import guest_address
 from girginosvm.features.vm.desired_state import DesiredNic
 
 _EVERYWHERE: Final = {4: "0.0.0.0/0", 6: "::/0"}
@@ -29,13 +30,14 @@ _MAX_HOST_SERVERS: Final = 3  # the C library uses no more (MAXNS)
 
 class _Gateway(NamedTuple):
     """An interface's way out for one IP version. With DHCP, the three texts are empty. ``address`` has its prefix
-    length, and ``source`` is all that the guest may send from."""
+    length. ``source`` and ``secondary`` are all that the guest may send from."""
 
     position: int
     family: int  # 4 or 6
     address: str
     source: str
     via: str
+    secondary: tuple[str, ...] = ()
     is_main: bool = False
 
     @property
@@ -76,6 +78,7 @@ def fragile_routes(nics: tuple[DesiredNic, ...]) -> tuple[GuestRoute, ...]:
             gateway=gateway.via,
             table=0 if gateway.is_main else _FIRST_TABLE + gateway.position,
             priority=_RULE_PRIORITY,
+            secondary=gateway.secondary,
         )
         for gateway in gateways
         if has_several or gateway.family == 6 or gateway.is_outside_subnet
@@ -86,6 +89,17 @@ def _is_static(nic: DesiredNic) -> bool:
     return bool(nic.address or nic.address6)
 
 
+def _secondary(nic: DesiredNic, family: int) -> tuple[str, ...]:
+    return tuple(text for text in nic.secondary if (":" in text) == (family == 6))
+
+
+def _addresses(nic: DesiredNic) -> list[str]:
+    """Return what the guest configures. A secondary address has the prefix length of the primary one."""
+    ipv4 = [f"{text}/{nic.prefix}" for text in (nic.address, *_secondary(nic, 4)) if text]
+    ipv6 = [f"{guest_address(text)}/{nic.address6.partition('/')[2]}" for text in _secondary(nic, 6)]
+    return [*ipv4, nic.address6, *ipv6] if nic.address6 else ipv4
+
+
 def _gateways(nics: tuple[DesiredNic, ...]) -> list[_Gateway]:
     """Return the gateways of all interfaces. The first of each IP version is the main one."""
     found = []
@@ -93,9 +107,10 @@ def _gateways(nics: tuple[DesiredNic, ...]) -> list[_Gateway]:
         if not _is_static(nic):
             found.append(_Gateway(position, 4, "", "", ""))
         if nic.address and nic.gateway:
-            found.append(_Gateway(position, 4, f"{nic.address}/{nic.prefix}", nic.address, nic.gateway))
+            address = f"{nic.address}/{nic.prefix}"
+            found.append(_Gateway(position, 4, address, nic.address, nic.gateway, _secondary(nic, 4)))
         if nic.address6 and nic.gateway6:
-            found.append(_Gateway(position, 6, nic.address6, nic.assigned6, nic.gateway6))
+            found.append(_Gateway(position, 6, nic.address6, nic.assigned6, nic.gateway6, _secondary(nic, 6)))
     main = {gateway.family: gateway for gateway in reversed(found)}
     return [gateway._replace(is_main=gateway in main.values()) for gateway in found]
 
@@ -110,7 +125,7 @@ def _dhcp(gateway: _Gateway) -> dict[str, Any]:
 
 def _static(nic: DesiredNic, gateways: list[_Gateway]) -> dict[str, Any]:
     entry: dict[str, Any] = {
-        "addresses": list(filter(None, (nic.address and f"{nic.address}/{nic.prefix}", nic.address6))),
+        "addresses": _addresses(nic),
         # systemd before 254 would delay the boot by 12 s while it waits for a router (systemd issue 27779).
         "accept-ra": nic.slaac,
     }
@@ -147,8 +162,12 @@ def _rules(gateway: _Gateway) -> list[dict[str, Any]]:
     anti-spoofing filter would drop them."""
     subnet = str(ipaddress.ip_interface(gateway.address).network)
     return [
-        {"from": gateway.source, "to": subnet, "table": _MAIN_TABLE, "priority": _RULE_PRIORITY},
-        {"from": gateway.source, "table": _FIRST_TABLE + gateway.position, "priority": _RULE_PRIORITY + 1},
+        rule
+        for source in (gateway.source, *gateway.secondary)
+        for rule in (
+            {"from": source, "to": subnet, "table": _MAIN_TABLE, "priority": _RULE_PRIORITY},
+            {"from": source, "table": _FIRST_TABLE + gateway.position, "priority": _RULE_PRIORITY + 1},
+        )
     ]
 
 

@@ -1,0 +1,1 @@
+"""MAC addresses, and changes to the leases of an interface that exists."""

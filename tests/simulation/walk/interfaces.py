@@ -1,0 +1,41 @@
+"""The actions of the walk that change interfaces and networks."""
+
+from __future__ import annotations
+
+import ipaddress
+
+from tests.simulation.walk.choices import is_own
+
+
+def _of_interface(c):
+    vm = c.suitable_vm(is_own)
+    return {"vm": vm.name, "number": c.one(*vm.nics).number, "reset_network": c.chance(0.2)}
+
+
+def _change_interface(c):
+    network, mac = {"network": c.network()}, {"mac": c.one("auto", f"0200.0000.{c.number():04x}")}
+    return _of_interface(c) | c.one({"address": "auto"}, network, mac, network | mac)
+
+
+def _remove_address(c):
+    vm = c.vm(lambda vm: any(nic.secondary_addresses for nic in vm.nics))
+    number, address = c.one(*((nic.number, text) for nic in vm.nics for text in nic.secondary_addresses))
+    return {"vm": vm.name, "number": number, "address": address}
+
+
+def change_network(c):
+    """Some of the ranges are soon exhausted, and some leave an assigned address out."""
+    network = c.item("ListNetworks", lambda network: network.cidr)
+    net = ipaddress.ip_network(network.cidr)
+    return {"network": network.name} | c.one(
+        {"firewall": c.one("open", "web")},
+        {"dns": c.one([], ["192.0.2.53"])},
+        {"range_start": c.one("", str(net[0] + 4)), "range_end": c.one("", str(net[0] + 12))},
+    )
+
+
+INTERFACE_COMMANDS = {
+    "ChangeInterface": (3, _change_interface),
+    "AddVmAddress": (2, _of_interface),
+    "RemoveVmAddress": (2, _remove_address),
+}

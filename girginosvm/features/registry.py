@@ -20,6 +20,7 @@ FEATURES: Final = (
     "vm_plan",
     "console",
     "hardware",
+    "interface",
     "snapshot",
     "guest",
     "schedule",

@@ -76,8 +76,11 @@ add_route() {
     ip "$family" rule | grep -qw "lookup $table" && return
     was_missing "$family-$table" || return
     ip "$family" route replace default via "$gateway" dev "$device" onlink table "$table" || return
-    ip "$family" rule add from "${source:-${address%/*}}" to "$address" table main priority "$priority"
-    ip "$family" rule add from "${source:-${address%/*}}" table "$table" priority $((priority + 1))
+    shift 6
+    for from in "${source:-${address%/*}}" "$@"; do
+        ip "$family" rule add from "$from" to "$address" table main priority "$priority"
+        ip "$family" rule add from "$from" table "$table" priority $((priority + 1))
+    done
 }
 """
 
@@ -99,5 +102,5 @@ def vendor_hook(spec: SeedSpec) -> str:
 
 
 def _call(route: GuestRoute) -> str:
-    words = (route.family, route.mac, route.source, route.gateway, route.table, route.priority)
+    words = (route.family, route.mac, route.source, route.gateway, route.table, route.priority, *route.secondary)
     return shlex.join(("add_route", *map(str, words))) + "\n"

@@ -28,6 +28,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("features/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers
     ("features/self_service/errors.py", "stored_code"): [],
     ("features/offer/commands.py", "f'{kind}-missing'"): [],  # those of the resolvers
+    ("features/interface/handlers.py", "error.code"): [],
     ("features/update/bundles.py", "error.code"): [],
     ("features/disk_change/handlers.py", "row['problem_code']"): [],
     ("daemon/api/executor.py", "f'{resource}-missing'"): [f"{resource}-missing" for resource in REGISTRY.resolvers],

@@ -15,14 +15,14 @@ from girginosvm.hypervisor.boot_hooks import vendor_hook
 from tests.support.network_lab import Namespace
 
 
-def static(number: int, **ipv4: str | int) -> DesiredNic:
+def static(number: int, **ipv4: object) -> DesiredNic:
     ipv6 = {"assigned6": f"fd00:{number}::/64", "address6": f"fd00:{number}::1/64", "gateway6": "fe80::1"}
     return DesiredNic(f"52:54:00:00:00:0{number}", "", "", 1500, **ipv4, **ipv6)
 
 
 NICS = (
     static(1, address="10.1.0.9", prefix=24, gateway="10.1.0.1"),
-    static(2, address="203.0.113.9", prefix=32, gateway="169.254.0.1"),
+    static(2, address="203.0.113.9", prefix=32, gateway="169.254.0.1", secondary=("203.0.113.10",)),
     DesiredNic("52:54:00:00:00:03", "", "", 1500),
 )
 
@@ -39,7 +39,7 @@ def guest() -> Iterator[Namespace]:
                 *(f"link set {name}{n} up" for name in ("peer", "eth")),
                 *(f"address add {address} dev eth{n}" for address in addresses),
             )
-        guest.ip("route add default via 10.3.0.1")
+        guest.ip("route add default via 10.3.0.1", "address add 203.0.113.10/32 dev eth1")
         yield guest
 
 
@@ -67,6 +67,7 @@ def test_replies_leave_through_the_interface_that_has_their_address(guest: Names
         "192.0.2.1": "10.1.0.1 eth0",
         "192.0.2.1 from 10.1.0.9": "10.1.0.1 eth0",
         "192.0.2.1 from 203.0.113.9": "169.254.0.1 eth1",
+        "192.0.2.1 from 203.0.113.10": "169.254.0.1 eth1",
         "10.1.0.7 from 203.0.113.9": "169.254.0.1 eth1",
         "192.0.2.1 from 10.3.0.9": "10.3.0.1 eth2",
         "10.3.0.7 from 10.3.0.9": "eth2",

@@ -317,6 +317,10 @@ CREATE TABLE join_token (
 CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
 END;
+CREATE TRIGGER reverse_name_released AFTER DELETE ON lease BEGIN
+  DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text
+    AND (SELECT kind FROM network WHERE id = old.network) <> 'vpc';
+END;
 CREATE TRIGGER usage_lease_added AFTER INSERT ON lease WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;
@@ -326,18 +330,23 @@ END;
 CREATE TRIGGER usage_lease_deleted AFTER DELETE ON lease WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
-CREATE TABLE "lease" (
-  network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, vm TEXT NOT NULL,
-  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, address, mac)
+CREATE TABLE lease (
+  network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, position INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (network, address, mac), UNIQUE (mac, position)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_order ON lease (address, mac);
 CREATE INDEX lease_vm ON lease (vm, nic);
 CREATE TRIGGER lease6_added AFTER INSERT ON lease6 BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 6 AND number = new.number;
 END;
+CREATE TRIGGER reverse_name_released6 AFTER DELETE ON lease6 BEGIN
+  DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text;
+END;
 CREATE TABLE lease6 (
-  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT PRIMARY KEY, vm TEXT NOT NULL,
-  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (network, number), UNIQUE (text, network)
+  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, position INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (mac, position), UNIQUE (network, number), UNIQUE (text, network)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease6_vm ON lease6 (vm, nic);
 CREATE TABLE lease_history (

@@ -16,6 +16,7 @@ from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.image.commands import RecordImage, RemoveImage
+from girginosvm.features.interface.commands import AddVmAddress, ChangeInterface, CommitInterfaceChange, RemoveVmAddress
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
 from girginosvm.features.snapshot.clone import CloneVm
@@ -98,8 +99,21 @@ def _record_devices(log: LogRecorder, vm: str) -> None:
     log.expect_refusal("disk-unsupported", DetachDisk(vm=vm, number=0))
     _do(log, DetachDisk(vm=vm, number=1, purge=True))
     _do(log, AddInterface(vm=vm, network=log.id("network", "default")))
+    _record_interface_changes(log, vm)
     _do(log, RemoveInterface(vm=vm, number=1))
     log.expect_refusal("interface-missing", RemoveInterface(vm=vm, number=1))
+
+
+def _record_interface_changes(log: LogRecorder, vm: str) -> None:
+    address = log.run(AddVmAddress(vm=vm, number=1))["address"]
+    end_task(log, vm)
+    log.expect_refusal("mac-invalid", ChangeInterface(vm=vm, mac="01:00:5e:00:00:01"))
+    change = ChangeInterface(vm=vm, number=1, address="auto", mac="0050.5600.0102", reset_network=True)
+    for command in (change, RemoveVmAddress(vm=vm, address=address)):
+        log.run(command)
+        (task,) = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)
+        log.run(CommitInterfaceChange(vm=vm, node=NODE, task=task["created_index"]))
+        end_task(log, vm)
 
 
 def _record_repairs(log: LogRecorder, vm: str) -> None:

@@ -367,6 +367,7 @@ export default {
   "network.gateway": "Gateway",
   "network.gateway6": "IPv6 gateway",
   "network.mac": "MAC address",
+  "network.secondary": "Secondary address",
   "reverse-dns": "Reverse DNS",
   "reverse-dns.say": "The name that others find for your address. Mail servers need one.",
   "reverse-dns.none": "No name",

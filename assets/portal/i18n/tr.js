@@ -367,6 +367,7 @@ export default {
   "network.gateway": "Ağ geçidi",
   "network.gateway6": "IPv6 ağ geçidi",
   "network.mac": "MAC adresi",
+  "network.secondary": "Ek adres",
   "reverse-dns": "Ters DNS",
   "reverse-dns.say": "Adresiniz sorgulandığında görünen ad. E-posta sunucuları için gereklidir.",
   "reverse-dns.none": "Ad yok",

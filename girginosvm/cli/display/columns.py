@@ -9,6 +9,7 @@ _HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")
 COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm list": ("name", "state", "node", "vcpu", "memory_mb", "disk_gb", "addresses", "image", "id"),
     "vm top": ("name", "node", "cpu_percent", "memory_bytes", *(f"{name}_bytes_s" for name in _RATES)),
+    "vm address list": ("address", "primary", "interface", "network", "mac"),
     "vm snapshot list": ("name", "created_at", "consistency", "reserved_bytes", "note"),
     "vm backup list": ("id", "vm_name", "taken_at", "destination", "state", "consistency", "sent_bytes", "protected"),
     "schedule list": ("id", "action", "cron", "keep", "next_at", "last_at", "last_result", "created_by"),

@@ -249,6 +249,7 @@ class GuestRoute(msgspec.Struct, frozen=True, kw_only=True):
     gateway: str
     table: int = 0
     priority: int = 0
+    secondary: tuple[str, ...] = ()  # further sources
 
 
 class SeedSpec(msgspec.Struct, frozen=True, kw_only=True):

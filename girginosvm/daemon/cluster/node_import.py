@@ -90,7 +90,10 @@ def node_inventory(reader: Reader, node: str) -> NodeInventory:
             vm.project,
             tuple(nic.mac for nic in vm.nics),
             tuple(
-                (nic.network, text) for nic in vm.nics for text in (nic.address, nic.address6) if nic.network and text
+                (nic.network, text)
+                for nic in vm.nics
+                for text in (nic.address, nic.address6, *nic.secondary)
+                if nic.network and text
             ),
             tuple(disk.path for disk in vm.disks if not disk.pool),
         )

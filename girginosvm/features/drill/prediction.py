@@ -56,7 +56,7 @@ class Predictor:
         members = reader.load(_GroupMember, "SELECT * FROM vm WHERE anti_affinity <> '' ORDER BY id")
         self._groups = {member.id: member for member in members}
         self._addresses: defaultdict[str, list[str]] = defaultdict(list)
-        for nic in reader.all("SELECT vm, network, address FROM vm_nic WHERE address <> '' ORDER BY vm, n"):
+        for nic in reader.all("SELECT vm, network, address FROM lease ORDER BY network, address, mac"):
             self._addresses[nic["vm"]].append(f"{nic['network']} {nic['address']}")
         self._facts = cache(partial(load_facts, reader, now_ms=reader.log_time_ms))
         self._times = cache(partial(expected_times, reader))

@@ -21,7 +21,6 @@ from girginosvm.features.firewall.rules import OPEN
 from girginosvm.features.firewall.tracking import load_tracking
 from girginosvm.features.network.load_desired import expected_interfaces
 from girginosvm.features.network.records import Interface
-from girginosvm.features.network.service import guest_addresses
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -221,9 +220,4 @@ def _taps_outside_leases(nics: list[Interface], leases: dict[str, ObservedLease]
 
     They get no filter, and so no guest gets them. It could keep such an interface after its VM was taken over.
     """
-    return {
-        nic.tap
-        for nic in nics
-        if nic.vm in leases
-        and not leases[nic.vm].covers((nic.tap, *(guest_addresses(nic) if nic.network.kind == "routed" else ())))
-    }
+    return {nic.tap for nic in nics if nic.vm in leases and not leases[nic.vm].covers((nic.tap,))}

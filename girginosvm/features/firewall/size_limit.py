@@ -21,7 +21,8 @@ MAX_ENTRIES: Final = 20_000
 # A name counts as at least this many addresses: a group and a network can grow after the rule is set.
 _MIN_ENTRIES_OF_NAME: Final = 100
 _MEMBER_ADDRESSES: Final = """
-SELECT ifnull(sum((address <> '') + EXISTS (SELECT 1 FROM lease6 WHERE lease6.mac = vm_nic.mac)), 0)
+SELECT ifnull(sum((SELECT count(*) FROM lease WHERE lease.mac = vm_nic.mac)
+  + (SELECT count(*) FROM lease6 WHERE lease6.mac = vm_nic.mac)), 0)
 FROM security_group_use u JOIN vm_nic ON vm_nic.vm = u.vm WHERE u.name = ? AND is_member"""
 _FIREWALLS: Final = "SELECT firewall.*, name FROM firewall JOIN vm ON vm.id = firewall.vm ORDER BY name, id"
 

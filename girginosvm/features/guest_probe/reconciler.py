@@ -147,7 +147,7 @@ def _interface(row: ProbedVm, nic: ObservedNic, known: Interface | None) -> Prob
         tap=nic.tap,
         mac=nic.mac,
         port=row.port,
-        addresses=tuple(map(guest_address, known.assigned)) if known else (),
+        addresses=tuple(map(guest_address, known.primary)) if known else (),
         gateway=gateway,
         subnet=known.network.cidr.partition("/")[0] if known and not gateway else "",
     )

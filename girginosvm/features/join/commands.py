@@ -24,6 +24,7 @@ from girginosvm.features.image import service as images
 from girginosvm.features.network import expected_leases
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.ipv6 import assign_ipv6
+from girginosvm.features.network.leases.changes import import_secondary
 from girginosvm.features.network.records import get_network
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
@@ -187,7 +188,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
     def _insert_interfaces(self, tx: Tx) -> None:
         for position, nic in enumerate(self.nics):
             n, network = nic.number or position, row_copies.network_id(tx, nic.network)
-            expected_leases.give_way(tx, network, nic.mac, (nic.address, nic.address6))
+            expected_leases.give_way(tx, network, nic.mac, (nic.address, nic.address6, *nic.secondary))
             insert_nic(
                 tx,
                 Nic(vm=self.id, n=n, network=network, mac=nic.mac, address=nic.address, tap=nic.tap, bridge=nic.bridge),
@@ -196,6 +197,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
                 networks.import_lease(tx, network, nic.address, vm=self.id, node=self.node, nic=n, mac=nic.mac)
             if nic.address6:
                 assign_ipv6(tx, get_network(tx, network), vm=self.id, nic=n, mac=nic.mac, requested=nic.address6)
+            import_secondary(tx, nic.mac, nic.secondary)
 
     def _insert_settings(self, tx: Tx) -> None:
         if self.firewall is not None:

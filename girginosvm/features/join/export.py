@@ -121,9 +121,9 @@ def _nics(reader: Reader, vm: str) -> tuple[ImportedNic, ...]:
         "FROM vm_nic LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
         (vm,),
     )
-    ipv6 = {nic.mac: nic.address6 for nic in interfaces_of(reader, vm)}
+    leases = {nic.mac: {"address6": nic.address6, "secondary": nic.secondary} for nic in interfaces_of(reader, vm)}
     nics = msgspec.convert(rows, tuple[ImportedNic, ...])
-    return tuple(msgspec.structs.replace(nic, address6=ipv6.get(nic.mac, "")) for nic in nics)
+    return tuple(msgspec.structs.replace(nic, **leases.get(nic.mac, {})) for nic in nics)
 
 
 def _by_processor(guests: dict[str, GuestProcessor]) -> tuple[tuple[GuestProcessor, tuple[str, ...]], ...]:

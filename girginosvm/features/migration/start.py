@@ -456,9 +456,9 @@ def address_conflict(db: Reader | Tx, vm: str, node: str) -> Message | str:
     """Why a VM cannot be on a node because of its addresses, or an empty text. In NAT networks, VMs on different nodes
     may have the same address, since they may have joined the cluster with it."""
     others = db.all(
-        "SELECT other_vm.name, other.address FROM vm_nic mine JOIN vm_nic other ON other.network = mine.network "
+        "SELECT other_vm.name, other.text AS address FROM lease mine JOIN lease other ON other.network = mine.network "
         "AND other.address = mine.address AND other.vm <> mine.vm JOIN vm other_vm ON other_vm.id = other.vm "
-        "WHERE mine.vm = ? AND mine.address <> '' AND other_vm.node = ? ORDER BY other.vm, other.n LIMIT 1",
+        "WHERE mine.vm = ? AND other_vm.node = ? ORDER BY other.vm, other.nic, other.address LIMIT 1",
         (vm, node),
     )
     return (

@@ -16,6 +16,8 @@ from girginosvm.state.records import Record
 
 # Tenants get the operators' text of these kinds, with those of its values that are named below.
 UNCHANGED_KINDS: Final = (
+    "vm.address-added",
+    "vm.address-removed",
     "vm.created",
     "vm.destroying",
     "vm.destroyed",
@@ -47,6 +49,7 @@ _OWN_TEXTS: Final = {
     "vm.backed-up": phrase("VM {name} was backed up", name=""),
     "vm.backup-deleted": phrase("a backup of VM {name} was deleted", name=""),
     "vm.backup-failed": phrase("a backup of VM {name} has failed", name=""),
+    "vm.interface-changed": phrase("an interface of VM {name} was changed", name=""),
     "vm.changed": phrase("the settings of VM {name} were changed", name=""),
     **{f"vm.{state}": event_text(f"vm.{state}.bare") for state in ("running", "paused", "stopped", "crashed")},
 }

@@ -22,6 +22,7 @@ _TITLES: Final = {
     "vm.disk-resize": phrase("enlarge a disk of {name}", name=""),
     "vm.nic-add": phrase("connect {name} to a network", name=""),
     "vm.nic-remove": phrase("disconnect {name} from a network", name=""),
+    "vm.nic-set": phrase("change an interface of {name}", name=""),
     "vm.password": phrase("set a password in {name}", name=""),
     "vm.reboot": phrase("reboot {name}", name=""),
     "vm.rebuild": phrase("rebuild {name}", name=""),

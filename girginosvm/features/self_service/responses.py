@@ -117,6 +117,7 @@ class Interface(msgspec.Struct, frozen=True, kw_only=True):
     gateway: str
     address6: str
     gateway6: str
+    secondary_addresses: tuple[str, ...]
 
 
 class VmDetail(Vm, frozen=True, kw_only=True):

@@ -23,6 +23,7 @@ from girginosvm.state.records import Record
 
 # The addresses of the row ``vm``, separated by blanks.
 ADDRESSES: Final = """concat_ws(' ', (SELECT group_concat(address, ' ' ORDER BY n) FROM vm_nic WHERE vm = vm.id),
+  (SELECT group_concat(text, ' ') FROM vm_nic n JOIN lease USING (mac) WHERE n.vm = vm.id AND text <> n.address),
   (SELECT group_concat(text, ' ') FROM lease6 WHERE vm = vm.id))"""
 _BY_IDS: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, {PUBLIC_STATE} AS state, vm.vcpu, vm.memory_bytes,
   vm.created_at_ms, ifnull(found.agent, 0) AS agent, {ADDRESSES} AS addresses,
@@ -78,6 +79,7 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
             gateway=nic.network.gateway,
             address6=nic.address6,
             gateway6=nic.network.gateway6,
+            secondary_addresses=nic.secondary,
         )
         for nic in sorted(interfaces_of(reader, vm), key=lambda nic: nic.n)
     ]

@@ -56,6 +56,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
     rare = (
         options.secure_boot and "secure-boot",
         options.tpm and "tpm",
+        options.interface_changes and f"interfaces-{options.interface_changes}",
         options.watchdog and "watchdog",
         pinning and msgspec.json.encode(pinning.layout).decode(),
     )

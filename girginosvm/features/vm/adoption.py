@@ -17,6 +17,7 @@ from girginosvm.features.expected_vm.records import ExpectedVm, find_expected
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.firewall.rules import OPEN, FirewallPolicy
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.leases.changes import import_secondary
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.messages import PlacementMessage
@@ -193,6 +194,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
                 tap=nic.tap,
                 bridge=nic.bridge,
             )
+            import_secondary(tx, nic.mac, nic.addresses)
 
     def _allocate_address(self, tx: Tx, row: UnmanagedVm, n: int, nic: ObservedNic) -> tuple[str, str]:
         """Lease the address of an interface that girginosvm created earlier, and return its network and address.

@@ -13,6 +13,7 @@ from girginosvm.features.customer.vm_external_ids import require_free_external_i
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.leases import macs
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementResult
@@ -120,6 +121,9 @@ class CreateVm(Command, frozen=True, kw_only=True):
         str,
         field("Its IPv6 address or /64; empty: the next free one.", max_length=49, since=2, form={"group": "network"}),
     ] = ""
+    mac: Annotated[
+        str, field("Its MAC address; empty: a generated one.", max_length=32, since=3, form={"group": "network"})
+    ] = ""
     firewall: Annotated[
         Literal["auto", "open", "web", "db", "ssh-only", "locked"],
         field("Preset of the firewall; auto: that of the network.", since=2, form={"group": "network"}),
@@ -221,8 +225,9 @@ class CreateVm(Command, frozen=True, kw_only=True):
         placement = self._place(tx, pool, hardware)
         node, vm = placement.node, tx.new_id()
         disk_format = default_format(pool.path) if tx.version > 1 else "qcow2"
+        mac = self.mac and macs.check_chosen(tx, self.mac)
         nic = networks.lease(
-            tx, self.network, vm=vm, nic=0, project=self.project, address=self.address, address6=self.address6
+            tx, self.network, vm=vm, nic=0, project=self.project, address=self.address, address6=self.address6, mac=mac
         )
         save_placement(tx, vm, node, 1, placement.candidates)
         images.request_copy(tx, self.image, node)

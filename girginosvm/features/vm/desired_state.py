@@ -77,6 +77,12 @@ class DesiredNic(msgspec.Struct, frozen=True):
     gateway6: str = ""
     slaac: bool = False
     number: int = 0
+    secondary: tuple[str, ...] = ()  # its further leases
+
+    @property
+    def assigned(self) -> tuple[str, ...]:
+        """All its leases, the primary ones first."""
+        return tuple(filter(None, (self.address, self.assigned6, *self.secondary)))
 
 
 class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
@@ -164,6 +170,7 @@ class ImportedNic(msgspec.Struct, frozen=True, omit_defaults=True):
     bridge: str
     address6: str = ""
     number: int = 0  # if it differs from its position
+    secondary: tuple[str, ...] = ()
 
 
 def tap_name(vm: str, nic: int) -> str:

@@ -31,6 +31,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_clone: bool = False
     has_reset_hook: bool = False
     watchdog: bool = False
+    interface_changes: int = 0  # counts `vm nic set`, after which saved memory no longer fits; from level 3 on
     throttled_mbit_s: int = 0
 
     @property
@@ -58,6 +59,7 @@ def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
 
 def _without_level_3(tx: Tx, options: VmOptions) -> VmOptions:
     """Leave out what feature level 2 does not store, also for a VM that comes from a cluster with a higher level."""
+    options = msgspec.structs.replace(options, interface_changes=0)
     return msgspec.structs.replace(options, is_clone=False, has_reset_hook=False, watchdog=False, throttled_mbit_s=0)
 
 

@@ -48,6 +48,8 @@ _COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {PUBLIC_STAT
   ifnull(found.reason, '') AS reason, vm.power AS desired, node.name AS node_name, vm.node, vm.vcpu, vm.memory_bytes,
   ifnull((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = vm.id), 0) AS disk_bytes,
   ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '')
+    || ifnull((SELECT ' ' || group_concat(text, ' ') FROM vm_nic JOIN lease USING (mac)
+      WHERE vm_nic.vm = vm.id AND text <> vm_nic.address), '')
     || ifnull((SELECT ' ' || group_concat(text, ' ') FROM lease6 WHERE lease6.vm = vm.id), '') AS addresses,
   ifnull((SELECT group_concat(mac, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id), '') AS macs,
   ifnull((SELECT group_concat(network.name, ' ' ORDER BY vm_nic.n) FROM vm_nic
@@ -408,7 +410,7 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
         "FROM vm_nic LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
         (vm,),
     )
-    ipv6 = {nic.mac: nic.address6 for nic in interfaces_of(reader, vm)}
+    known = {nic.mac: (nic.address6, nic.secondary) for nic in interfaces_of(reader, vm)}
     return [
         Nic(
             row.n,
@@ -417,7 +419,7 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
             row.on_bridge,
             row.address,
             row.tap,
-            ipv6.get(row.mac, ""),
+            *known.get(row.mac, ("", ())),
         )
         for row in rows
     ]

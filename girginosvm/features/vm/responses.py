@@ -32,6 +32,7 @@ class Nic(msgspec.Struct, frozen=True):
     address: str
     tap: str
     address6: str = ""
+    secondary_addresses: tuple[str, ...] = ()
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True):

@@ -137,6 +137,12 @@ def insert_nic(tx: Tx, nic: Nic) -> None:
     tx.insert("vm_nic", **msgspec.structs.asdict(nic))
 
 
+def update_nic(tx: Tx, nic: Nic) -> None:
+    """Store the network, the MAC address and the address of an interface. Its leases must fit already."""
+    values = (nic.network, nic.mac, nic.address, nic.vm, nic.n)
+    tx.execute("UPDATE vm_nic SET network = ?, mac = ?, address = ? WHERE vm = ? AND n = ?", values)
+
+
 def delete_nic(tx: Tx, mac: str) -> None:
     """Delete a network interface."""
     tx.execute("DELETE FROM vm_nic WHERE mac = ?", (mac,))

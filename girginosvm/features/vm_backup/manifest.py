@@ -15,6 +15,7 @@ from girginosvm.core.fields import Name
 from girginosvm.core.parsing.ssh_keys import MAX_KEYS
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall.rules import FirewallPolicy
+from girginosvm.features.network.records import MAX_SECONDARY_ADDRESSES
 from girginosvm.features.schedule.service import ImportedSchedule
 from girginosvm.features.vm.commands import SshKey, Tag
 from girginosvm.features.vm.options import VmOptions
@@ -49,6 +50,7 @@ class SavedNic(msgspec.Struct, frozen=True, kw_only=True):
     mac: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{2}(:[0-9a-f]{2}){5}$", max_length=17)]
     address: Text = ""
     address6: Text = ""
+    secondary: Annotated[tuple[Text, ...], msgspec.Meta(max_length=MAX_SECONDARY_ADDRESSES)] = ()
 
 
 class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -61,7 +61,12 @@ def saved_nics(reader: Database, vm: str) -> tuple[SavedNic, ...]:
     numbers = {nic.mac: nic.n for nic in nics_of(reader, vm)}
     return tuple(
         SavedNic(
-            number=numbers[nic.mac], network=nic.network.name, mac=nic.mac, address=nic.address, address6=nic.address6
+            number=numbers[nic.mac],
+            network=nic.network.name,
+            mac=nic.mac,
+            address=nic.address,
+            address6=nic.address6,
+            secondary=nic.secondary,
         )
         for nic in interfaces_of(reader, vm)
     )

@@ -15,6 +15,8 @@ from girginosvm.features.expected_vm import service as expected_vms
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.guest_probe.service import set_probe
 from girginosvm.features.network import service as networks
+from girginosvm.features.network.leases import macs
+from girginosvm.features.network.leases.changes import regain_secondary
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.network.records import Network
 from girginosvm.features.node import service as nodes
@@ -104,6 +106,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
         lease = _lease(tx, vm, plan, nic, network)
         tap = tap_name(vm, nic.number)
         rows.insert_nic(tx, Nic(vm=vm, n=nic.number, network=network.id, mac=lease.mac, address=lease.address, tap=tap))
+        regain_secondary(tx, lease.mac, nic.secondary if plan.returns else ())
     pinnings.book(tx, vm, placement.node, plan.demand)
     _store_settings(tx, vm, plan)
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
@@ -129,11 +132,14 @@ def _insert_vm(tx: Tx, vm: str, spec: VmSpec, node: str, generation: int) -> Non
 
 def _lease(tx: Tx, vm: str, plan: NewVmPlan, nic: SavedNic, network: Network) -> networks.Lease:
     """Give an interface of a VM that returns each of its former addresses that is free, and new ones otherwise."""
+    mac = ""
+    with contextlib.suppress(Problem):
+        mac = macs.check_chosen(tx, nic.mac) if plan.returns else ""
 
     def lease(address: str, address6: str) -> networks.Lease:
         project = plan.spec.project
         return networks.lease(
-            tx, network.id, vm=vm, nic=nic.number, project=project, address=address, address6=address6
+            tx, network.id, vm=vm, nic=nic.number, project=project, address=address, address6=address6, mac=mac
         )
 
     for addresses in product((nic.address, ""), (nic.address6, "")) if plan.returns else ():
@@ -143,11 +149,11 @@ def _lease(tx: Tx, vm: str, plan: NewVmPlan, nic: SavedNic, network: Network) ->
 
 
 def _lost_addresses(tx: Tx, spec: VmSpec) -> list[Message]:
-    present = {nic.number: (nic.address, nic.address6) for nic in saved_nics(tx, spec.id)}
+    present = {nic.number: (nic.address, nic.address6, *nic.secondary) for nic in saved_nics(tx, spec.id)}
     return [
         phrase("its former address {address} is not available; girginosvm vm show has the new one", address=address)
         for nic in spec.nics
-        for address in (nic.address, nic.address6)
+        for address in (nic.address, nic.address6, *nic.secondary)
         if address and address not in present[nic.number]
     ]
 

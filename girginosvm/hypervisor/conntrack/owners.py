@@ -36,8 +36,8 @@ class Cleanup:
     """
 
     def __init__(self, before: Record, spec: TrackingSpec) -> None:
-        old = {(nic.mac, nic.addresses): nic for nic in before.interfaces}
-        new = {(nic.mac, nic.addresses): nic for nic in spec.interfaces if nic.is_here}
+        old = _by_address(before.interfaces)
+        new = _by_address(nic for nic in spec.interfaces if nic.is_here)
         moved = [nic for key, nic in (old | new).items() if (key in old) != (key in new)]
         staying = {key: nic for key, nic in new.items() if key in old}
         self._staying, self._moved = _sides(staying.values()), _sides(moved)
@@ -68,6 +68,15 @@ class Cleanup:
 def addresses_of(owner: Owner) -> tuple[str, ...]:
     """Return the addresses and IPv6 prefixes of an interface or a release."""
     return owner.addresses if isinstance(owner, TrackedInterface) else (owner.address,)
+
+
+def _by_address(nics: Iterable[TrackedInterface]) -> dict[tuple[str, str, str], TrackedInterface]:
+    """Split interfaces by address, so that the connections of one address stay when another one comes or goes."""
+    return {
+        (nic.mac, nic.bridge, text): msgspec.structs.replace(nic, addresses=(text,))
+        for nic in nics
+        for text in nic.addresses
+    }
 
 
 def _unseen(before: Record, spec: TrackingSpec) -> list[ReleasedAddress]:

@@ -313,7 +313,9 @@ class FakeDomains:
             wanted = _defined_domain(spec, record.live.name)
             kept = (disk for disk in record.live.disks if disk.read_only)
             disks = (*(disk for disk in wanted.disks if not disk.read_only), *kept)
-            record.live = msgspec.structs.replace(record.live, disks=disks, nics=wanted.nics)
+            bridges = {nic.mac: nic.bridge for nic in record.live.nics}  # one that stays plugged in keeps its bridge
+            nics = tuple(msgspec.structs.replace(nic, bridge=bridges.get(nic.mac, nic.bridge)) for nic in wanted.nics)
+            record.live = msgspec.structs.replace(record.live, disks=disks, nics=nics)
             domains[spec.id] = msgspec.to_builtins(record)
         self.backup_jobs.keep_bitmaps(spec.id, {disk.path for disk in disks})
         self.guests.set_limits(spec.id, spec.limits)

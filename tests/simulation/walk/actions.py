@@ -16,6 +16,7 @@ from tests.simulation.walk.choices import (
     runs,
 )
 from tests.simulation.walk.incidents import place_of_pool
+from tests.simulation.walk.interfaces import INTERFACE_COMMANDS, change_network
 
 _MAX_VMS = 6
 _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
@@ -253,6 +254,7 @@ COMMANDS = {
     "DetachDisk": (3, _detach_disk),
     "AddInterface": (2, lambda c: _of_vm(is_own)(c) | {"network": c.network()}),
     "RemoveInterface": (3, _remove_interface),
+    **INTERFACE_COMMANDS,
     "CreateSnapshot": (3, lambda c: _of_vm(can_have_snapshots, memory=_EITHER)(c) | {"name": c.name("snap")}),
     "RevertSnapshot": (4, _of_snapshot),
     "DeleteSnapshot": (4, _of_snapshot),
@@ -311,7 +313,7 @@ COMMANDS = {
     "DeleteDisk": (2, lambda c: {"disk": c.item("ListDisks", lambda disk: disk.id in c.checked_disks).id}),
     "ForgetDisk": (2, lambda c: {"disk": c.item("ListDisks", lambda disk: disk.id in c.checked_disks).id}),
     "AddNetwork": (2, _add_network),
-    "ChangeNetwork": (0.5, lambda c: {"network": c.network(), "firewall": c.one("open", "web")}),
+    "ChangeNetwork": (1, change_network),
     "RemoveNetwork": (2, lambda c: {"network": _added("ListNetworks")(c)}),
     "CreateVpc": (1, _create_vpc),
     "RemoveVpc": (1, lambda c: {"vpc": c.item("ListVpcs").name}),

@@ -41,8 +41,12 @@ def find_violations(cluster):
     return violations
 
 
+def _addresses(nic):
+    return [nic.address, *nic.secondary_addresses] if nic.address else []
+
+
 def _check_leases(cluster):
-    used = [(vm.name, nic.address) for vm in cluster.vms() for nic in vm.nics if nic.address]
+    used = [(vm.name, text) for vm in cluster.vms() for nic in vm.nics for text in _addresses(nic)]
     return _compare("leases", used, [(lease.vm, lease.address) for lease in cluster.list("ListLeases")])
 
 
@@ -136,7 +140,8 @@ class _NodeAudit:
         answered = []
         for vm in self._defined:
             taps = {nic.tap for nic in guest.nics} if (guest := self._host.guest(vm.id)) else set()
-            addresses = [nic.address for nic in vm.nics if nic.network in routed and nic.tap in taps]
+            nics = [nic for nic in vm.nics if nic.network in routed and nic.tap in taps]
+            addresses = [text for nic in nics for text in _addresses(nic)]
             answered += addresses
             if (lease := self._host.lease_files.spec(vm.id)) and lease.role == "enforce":
                 for subject in sorted({*taps, *addresses} - set(self._section("leases")["enforced"])):

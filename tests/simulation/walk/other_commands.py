@@ -6,6 +6,7 @@ SENT_BY_NODES = {
     *("ReportNode", "ReportProcessor", "ReportPool", "ReportDisk", "RecordImage", "ReportImage"),
     "ReportUefiVariables",
     *("ReportVm", "ReportForeign", "ReportAdoptedVm", "ReportTask", "RunSchedule"),
+    "CommitInterfaceChange",
     "ReportAcceptance",
     *("ReportFirewalls", "ReportAnnouncement"),
     *("ReportTargetReady", "CompleteMigration", "EndMigration", "ReportLeftover", "MoveVmAway", "BringVmBack"),

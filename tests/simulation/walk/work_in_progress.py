@@ -68,6 +68,7 @@ WORK = {
     "removal of a disk": _work(_DISK, _web("DetachDisk", number=1, purge=True), needs="big"),
     "deletion of a retained disk": _work(_DISK, _web("DetachDisk", number=1), ("DeleteDisk", {}), needs="big"),
     "new interface": _work(_web("AddInterface", network="private"), needs="private"),
+    "changed interface": _work(_web("ChangeInterface", network="private", mac="auto")),
     "removal of an interface": _work(
         _web("AddInterface", network="lan"), _web("RemoveInterface", number=1), needs="lan"
     ),

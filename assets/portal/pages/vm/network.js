@@ -51,6 +51,7 @@ function interfaceCard(vm, nic, vpcs) {
       [t("network.gateway"), nic.gateway],
       ["IPv6", nic.address6 && copyable(nic.address6)],
       [t("network.gateway6"), nic.gateway6],
+      ...nic.secondary_addresses.map((address) => [t("network.secondary"), copyable(address)]),
       [t("network.mac"), nic.mac],
     ]),
   );

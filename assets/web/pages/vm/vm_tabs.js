@@ -30,6 +30,7 @@ import {
   removeInterfaceButton,
   resetNetworkButton,
 } from "./vm_devices.js";
+import { addAddressButton, changeInterfaceButton, secondaryAddressFacts } from "./vm_interfaces.js";
 
 /** Where a VM moves, and how far the copy is. */
 function migrationLine(migration) {
@@ -284,12 +285,13 @@ export function networkTab(vm, details) {
             fact(t("col.address"), nic.address || (!nic.address6 && t("nic.none"))),
             fact(t("field.address6"), nic.address6),
             fact(t("nic.since"), since(nic.address) && time(since(nic.address))),
+            ...secondaryAddressFacts(vm, nic),
             fact("MAC", h("span", { class: "mono" }, nic.mac)),
             fact(t("col.bridge"), nic.bridge),
             fact(t("nic.tap"), nic.tap),
             fact(t("nic.guard"), nic.address || nic.address6 ? t("nic.guarded") : ""),
           ),
-          !vm.adopted && deviceActions(removeInterfaceButton(vm, nic)),
+          !vm.adopted && deviceActions(changeInterfaceButton(vm, nic), addAddressButton(vm, nic), removeInterfaceButton(vm, nic)),
         ),
       )
     : [h("p", { class: "muted" }, t("nic.no"))];

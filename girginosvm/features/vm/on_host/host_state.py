@@ -12,7 +12,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_space import is_full
-from girginosvm.features.vm.desired_state import DesiredVm
+from girginosvm.features.vm.desired_state import DesiredNic, DesiredVm
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.drivers import Host
 
@@ -81,6 +81,15 @@ async def _full_pools(
 
 
 def current_taps(vms: tuple[DesiredVm, ...], filters: tuple[InterfaceFilter, ...]) -> frozenset[str]:
-    """The taps whose filter is in force, with the newest rules of the VM's firewall."""
-    revisions = {spec.tap: spec.revision for spec in filters}
-    return frozenset(nic.tap for vm in vms for nic in vm.nics if revisions.get(nic.tap, -1) >= vm.firewall_revision)
+    """The taps whose filter is in force, with the present addresses and the newest rules of the VM's firewall."""
+    by_tap = {spec.tap: spec for spec in filters}
+    return frozenset(nic.tap for vm in vms for nic in vm.nics if _is_current(by_tap.get(nic.tap), vm, nic))
+
+
+def _is_current(spec: InterfaceFilter | None, vm: DesiredVm, nic: DesiredNic) -> bool:
+    return (
+        spec is not None
+        and spec.revision >= vm.firewall_revision
+        and (spec.mac, spec.addresses) == (nic.mac, nic.assigned)
+        and (spec.firewall is None or spec.firewall.bridge == nic.bridge)
+    )

@@ -298,6 +298,7 @@ def _nic(nic: Interface) -> DesiredNic:
         gateway6=network.gateway6,
         slaac=network.slaac,
         number=nic.n,
+        secondary=nic.secondary,
         dns=tuple(msgspec.json.decode(network.dns)),
     )
 

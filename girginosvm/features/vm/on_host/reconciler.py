@@ -78,7 +78,7 @@ def _task_subject(vm: DesiredVm) -> str:
 
 
 def _seed_inputs(vm: DesiredVm) -> object:
-    return vm.options.instance, vm.name, [nic.mac for nic in vm.nics]
+    return vm.options.instance, vm.name, [(nic.mac, nic.bridge, nic.assigned) for nic in vm.nics]
 
 
 class VmReconciler:

@@ -222,10 +222,7 @@ class StepExecutor:
             firmware=Firmware(vm.firmware),
             acceleration=self.acceleration,
             disks=(*(disk_spec(vm, disk) for disk in vm.disks), seed),
-            nics=tuple(
-                NicSpec(nic.mac, nic.bridge, nic.tap, tuple(filter(None, (nic.address, nic.assigned6))), nic.mtu)
-                for nic in vm.nics
-            ),
+            nics=tuple(NicSpec(nic.mac, nic.bridge, nic.tap, nic.assigned, nic.mtu) for nic in vm.nics),
             serial_log=str(self._context.serial_log_path(vm.id)),
             serial_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.serial")),
             vnc_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.vnc")),

@@ -62,6 +62,8 @@ RESULTS = {
     "vm.disk-enlarged",
     "vm.disk-removed",
     "vm.interface-added",
+    "vm.interface-changed",
+    "vm.address-removed",
     "vm.interface-removed",
     "vm.migrated",
     "vm.migration-failed",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-from typing import Final
 
 import msgspec
 
@@ -54,9 +53,9 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-_SAME_ADDRESS: Final = """SELECT other_vm.node, other_vm.name, other.address FROM vm_nic mine
-  JOIN vm_nic other ON other.network = mine.network AND other.address = mine.address AND other.vm <> mine.vm
-  JOIN vm other_vm ON other_vm.id = other.vm WHERE mine.vm = ? AND mine.address <> '' ORDER BY other.vm, other.n"""
+_SAME_ADDRESS = """SELECT other_vm.name, other_vm.node, other.text AS address FROM lease mine
+  JOIN lease other ON other.network = mine.network AND other.address = mine.address AND other.vm <> mine.vm
+  JOIN vm other_vm ON other_vm.id = other.vm WHERE mine.vm = ? ORDER BY other.vm, other.nic, other.address"""
 
 
 def placement_request(

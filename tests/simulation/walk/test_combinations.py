@@ -1,0 +1,141 @@
+"""Each change on each kind of VM is carried out, or refused for a reason that stands in ``docs/limits.md``.
+
+After each cell the invariants of the walk hold, so every disk has its marker. ``tests/e2e/test_combinations.py`` has
+the cells that touch data on real hosts.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.test_migrations import until
+
+POOLS = {
+    "second": {"path": "/srv/second"},
+    "third": {"path": "/srv/third"},
+    "thick": {"volume_group": "vg0"},
+    "thin": {"volume_group": "vg0", "thin_pool": "tp0"},
+}
+STOP, START, PREPARE = ("StopVm", {"force": True}), ("StartVm", {}), ("PrepareVm", {})
+SNAPSHOT, ADD_DISK = ("CreateSnapshot", {"name": "old"}), ("AddDisk", {"size_gb": 1})
+# The options with which each VM is created, and what is then done to it. Without options it is adopted.
+KINDS = {
+    "linked-clone": ({},),
+    "full-clone": ({"full_copy": True},),
+    "stopped": ({}, STOP),
+    "guest-shut-down": ({}, ("end_guest", {"reason": "shutdown"})),
+    "two-pools": ({}, ("AddDisk", {"size_gb": 1, "pool": "third"})),
+    "file-and-thin": ({}, ("AddDisk", {"size_gb": 1, "pool": "thin"}), SNAPSHOT),
+    "thick": ({"pool": "thick"},),
+    "thin": ({"pool": "thin"}, SNAPSHOT),
+    "replicated": ({}, PREPARE, SNAPSHOT),
+    "replicated-thin": ({"pool": "thin"}, PREPARE),
+    "snapshot": ({}, SNAPSHOT),
+    "stopped-snapshot": ({}, SNAPSHOT, STOP),
+    "memory-snapshot": ({}, ("CreateSnapshot", {"name": "old", "memory": True})),
+    "iso": ({}, ("ChangeVm", {"iso": "cd"})),
+    "two-interfaces": ({}, ("AddInterface", {"network": "default"})),
+    "secure-boot": ({"secure_boot": True},),
+    "tpm": ({"tpm": True},),
+    "dedicated-cores": ({"plan": "vds-1"},),
+    "adopted": (None,),
+    "converted": (None, STOP, ("ConvertVm", {"pool": "default", "confirm": True}), START),
+}
+CHANGES = {
+    "migrate": [("MigrateVm", {"target": "h2"})],
+    "to-lvm": [("MigrateVm", {"target": "h2", "pool": "thin"})],
+    "move-pool": [("MigrateVm", {"pool": "second"})],
+    "move-disk": [("MoveDisk", {"pool": "second"})],
+    "replicate": [PREPARE],
+    "snapshot": [("CreateSnapshot", {"name": "new"}), ("RevertSnapshot", {"snapshot": "new"})],
+    "clone": [("CloneVm", {"name": "copy"})],
+    "clone-elsewhere": [("CloneVm", {"name": "copy", "node": "h2", "pool": "second"})],
+    "rebuild": [("RebuildVm", {"confirm": True, "purge": True, "image": "linux"})],
+    "resize": [("GrowDisk", {"size_gb": 40})],
+    "disks": [ADD_DISK, ("DetachDisk", {"number": 1}), ("AttachDisk", {})],
+    "export": [("ExportVm", {"type": "ova"}), ("CreateImage", {"name": "template"})],
+    "rename": [("ChangeVm", {"name": "renamed"})],
+    "evacuate": [("BeginMaintenance", {})],
+    "delete": [("DestroyVm", {"force": True})],
+}
+_OF_REPLICATED = {"to-lvm": "replica-elsewhere"} | dict.fromkeys(
+    ("move-pool", "move-disk", "replicate"), "replica-exists"
+)
+REFUSALS = {
+    "thick": {"snapshot": "snapshot-unsupported", "clone": "vm-running", "clone-elsewhere": "vm-running"},
+    "replicated": _OF_REPLICATED,
+    "replicated-thin": _OF_REPLICATED,
+    "adopted": dict.fromkeys(CHANGES.keys() - {"rename", "delete"}, "vm-adopted")
+    | dict.fromkeys(("migrate", "to-lvm", "move-pool", "move-disk", "replicate", "evacuate"), "migration-unsupported"),
+}
+
+
+async def create(run, kind):
+    """Returns the ID of the VM, which is the only one."""
+    await step(run, "DestroyVm", vm="web", force=True, purge=True)
+    for name, place in POOLS.items():
+        assert await run.do("AddPool", name=name, **place) == ""
+    await step(run, "upload_image", node="h1", name="cd", iso=True)
+    options, *requests = KINDS[kind]
+    if options is None:
+        await step(run, "define_unmanaged_vm", node="h1", name="web")
+        await step(run, "AdoptVm", vm=run.cluster.list("ListVms", foreign=True)[0].id)
+    else:
+        await step(run, "CreateVm", name="web", image="linux", node="h1", memory_mb=1024, disk_gb=10, **options)
+    for action, fields in requests:
+        await step(run, action, vm="web", **fields)
+    return run.find_vm("web").id
+
+
+async def request(run, vm, action, fields):
+    """Returns the code of a refusal."""
+    if action == "AttachDisk":
+        disks = run.cluster.list("ListDisks")
+        fields = {"disk": next(each.id for each in disks if each.size_gb == 1 and each.state == "retained")}
+    if action != "BeginMaintenance":
+        return await run.do(action, vm=vm, **fields)
+    (preview,) = run.cluster.list("ShowEvacuation", node=run.cluster.node("h1").id, preview=True)
+    if preview.state != "waiting":
+        return await run.do("MigrateVm", vm=vm) or preview.state
+    assert await run.do(action, node="h1") == ""
+    await until(run, lambda: run.find_vm(vm).node == "h2", 300)
+    return ""
+
+
+# Each kind and each change is in the short run at least once.
+CELLS = [
+    pytest.param(kind, change, marks=() if row % len(CHANGES) == column else pytest.mark.soak)
+    for row, kind in enumerate(KINDS)
+    for column, change in enumerate(CHANGES)
+]
+
+
+@pytest.mark.parametrize(("kind", "change"), CELLS)
+def test_change_is_carried_out_or_has_a_known_refusal(kind, change):
+    async def sequence(run):
+        vm, refusal = await create(run, kind), REFUSALS.get(kind, {}).get(change, "")
+        for action, fields in CHANGES[change][: 1 if refusal else None]:
+            assert await request(run, vm, action, fields) == refusal, run.history[-1]
+            await run.settle()
+        if change != "delete" and any(action == "CreateSnapshot" for action, _ in KINDS[kind][1:]):
+            await revert_to_first_snapshot(run, vm, change)
+        assert [each.problem for each in run.cluster.list("ListOperations", filter="state=failed")] == []
+
+    run_sequence(sequence)
+
+
+async def revert_to_first_snapshot(run, vm, change):
+    if run.find_vm(vm).node not in run.cluster.list("ListSnapshots", vm=vm)[0].nodes:
+        assert await run.do("RevertSnapshot", vm=vm, snapshot="old") == "snapshot-elsewhere"
+        await (run.do("EndMaintenance", node="h1") if change == "evacuate" else run.do("MigrateVm", vm=vm))
+        await until(run, lambda: run.find_vm(vm).node == "h1", 300)
+        await run.settle()
+    await step(run, "RevertSnapshot", vm=vm, snapshot="old", memory=change not in ("rebuild", "disks"))
+
+
+def test_each_refusal_has_its_reason_in_the_docs():
+    limits = (Path(__file__).parents[3] / "docs/limits.md").read_text()
+    section = limits.partition("## Combinations")[2].partition("\n## ")[0]
+    codes = {"snapshot-elsewhere", *(code for refusals in REFUSALS.values() for code in refusals.values())}
+    assert {code for code in codes if f"`{code}`" not in section} == set()

@@ -36,14 +36,18 @@ _VMDK_KINDS: Final = ("monolithicSparse", "streamOptimized")
 SaveOutput = Callable[[IO[bytes], Path], Coroutine[Any, Any, None]]
 
 
-async def convert_upload(path: Path, save: SaveOutput, *, max_bytes: int, has_qemu_img: bool) -> UploadFacts:
+async def convert_upload(
+    path: Path, save: SaveOutput, *, max_bytes: int, has_qemu_img: bool, disk_number: int | None = None
+) -> UploadFacts:
     """Replace a file by the qcow2 image of its disk; without qemu-img, only by its unpacked content.
 
-    Raises Invalid ``image-unsafe``."""
+    ``disk_number`` chooses a disk of an OVA. Raises Invalid ``image-unsafe``."""
     try:
-        if begins_empty(path):  # it has no partitions, so no child has to look
+        if not disk_number and begins_empty(path):  # it has no partitions, so no child has to look
             return UploadFacts()
-        archive, disk = await _unpack(path, save)
+        archive, disk = await _unpack(path, save, disk_number)
+        if disk_number and not archive.kind:
+            raise unsafe_image_error("the file is no OVA, and has only one disk; leave out --disk")
         image = disk
         if disk.kind != "qcow2" and has_qemu_img:
             await _convert(path, disk, max_bytes)
@@ -68,23 +72,24 @@ def _temporary(path: Path) -> Path:
     return path.with_name(f"{path.stem}-next.part")
 
 
-async def _unpack(path: Path, save: SaveOutput) -> tuple[Finding, Finding]:
+async def _unpack(path: Path, save: SaveOutput, disk_number: int | None) -> tuple[Finding, Finding]:
     """Replace a packed file by its disk. Returns what was found in the archive, if there is one, and in the disk."""
     archive, layers = Finding(), list(_LAYERS)
-    while (found := await _look(path, save, *layers)).kind in layers:
+    while (found := await _look(path, save, *layers, disk_number=disk_number)).kind in layers:
         os.replace(_temporary(path), path)
         archive = found if found.kind == "tar" else archive
         del layers[: layers.index(found.kind) + 1]
     return archive, found
 
 
-async def _look(path: Path, save: SaveOutput, *packed_kinds: str) -> Finding:
+async def _look(path: Path, save: SaveOutput, *packed_kinds: str, disk_number: int | None = None) -> Finding:
     """Let a child process read the file. The content of one of ``packed_kinds`` is in the temporary file afterwards."""
+    choice = () if disk_number is None else (str(disk_number),)
     with _pipe() as (output, pipe), lend(path) as file:
         saving = asyncio.create_task(save(output, _temporary(path)))
         try:
             result = await run(
-                *own_command("__read-image", str(file), str(pipe.fileno()), *packed_kinds),
+                *own_command("__read-image", str(file), str(pipe.fileno()), *packed_kinds, *choice),
                 timeout_s=_TIMEOUT_S,
                 ends_with_us=True,
                 descriptors=(file, pipe.fileno()),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import os
 import threading
@@ -12,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import IO, BinaryIO, Final, TypeVar
 
+from girginosvm.core.backup.exports import ExportedDisk
 from girginosvm.core.errors import HostError, Invalid, disk_error
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.host.host_types import ImageFacts
@@ -20,9 +22,11 @@ from girginosvm.core.ids import is_uuid
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
+from girginosvm.hypervisor.backup import file_copy
 from girginosvm.hypervisor.drivers import FetchInto
+from girginosvm.hypervisor.storage.image_files import iso_directory
 from girginosvm.hypervisor.storage.mirror_client import http_response, is_url, open_regular_file
-from girginosvm.hypervisor.storage.qcow2 import read_header
+from girginosvm.hypervisor.storage.qcow2 import read_header, unsafe_image_error
 
 _CHUNK_BYTES: Final = 1024 * 1024
 _SUFFIXES: Final = ("qcow2", "raw", "qcow2.part", "raw.part")
@@ -53,23 +57,81 @@ class ImageStore:
         self._check = check
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="images")
 
-    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> UploadFacts:
+    async def convert(
+        self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int, disk: int | None = None
+    ) -> UploadFacts:
         """See ``Images``. Without ``check`` there is no qemu-img, and ``inspect`` refuses other formats."""
 
         from girginosvm.hypervisor.storage import image_conversion  # most nodes never get an upload
 
-        async def save(output: IO[bytes], target: Path) -> None:
-            def write(check_cancelled: CheckCancelled) -> None:
-                def on_growth(size: int) -> None:
-                    check_cancelled()
-                    check_growth(size)
-
-                image_conversion.write_sparse(output, target, on_growth)
-
-            await self._cancellable(write)
-
+        save = functools.partial(self._save, check_growth)
         has_qemu_img = self._check is not None
-        return await image_conversion.convert_upload(path, save, max_bytes=max_bytes, has_qemu_img=has_qemu_img)
+        return await image_conversion.convert_upload(
+            path, save, max_bytes=max_bytes, has_qemu_img=has_qemu_img, disk_number=disk
+        )
+
+    async def _save(self, check_growth: Callable[[int], None], source: IO[bytes], target: Path) -> None:
+        from girginosvm.hypervisor.storage.image_conversion import write_sparse  # see ``convert``
+
+        def write(check_cancelled: CheckCancelled) -> None:
+            def on_growth(size: int) -> None:
+                check_cancelled()
+                check_growth(size)
+
+            write_sparse(source, target, on_growth)
+
+        await self._cancellable(write)
+
+    async def copy_disk(
+        self, disk: ExportedDisk, target: Path, disk_format: str, on_progress: Callable[[float], None]
+    ) -> ImageFacts:
+        """See ``Images``."""
+        partial = partial_path(target)
+
+        def publish(check_cancelled: CheckCancelled) -> ImageFacts:
+            with open(partial, "rb") as file:
+                sha256 = _checksum(file, check_cancelled)
+            file_ownership.set_qemu_group(partial, 0o640)
+            _rename(partial, target)
+            return ImageFacts(disk_format, disk.size_bytes, target.stat().st_size, sha256)
+
+        try:
+            await self.remove(target)
+            # QEMU reads images, but no exports.
+            file_ownership.ensure_directory(target.parent, 0o755 if _is_image_file(target) else 0o700)
+            await file_copy.write_file(disk, partial, disk_format, on_progress)
+            return await self._cancellable(publish)
+        except OSError as error:
+            raise disk_error("directory-refused", str(target.parent), error) from error
+        finally:
+            partial.unlink(missing_ok=True)
+
+    async def import_iso(self, source: Path, stamp: str, target: Path) -> ImageFacts | None:
+        """See ``Images``. The file is copied first, and then treated as an upload."""
+        copy = iso_directory.unrecorded_mark(target)
+
+        def check_growth(_size: int) -> None:
+            file_copy.require_space(target.parent)
+
+        try:
+            file_ownership.ensure_directory(target.parent, 0o755)
+            with await asyncio.to_thread(iso_directory.open_iso, source) as file:
+                file_copy.require_space(target.parent, 2 * os.fstat(file.fileno()).st_size)
+                await self._save(check_growth, file, copy)
+            if await asyncio.to_thread(iso_directory.stamp_of, source) != stamp:
+                return None
+            found = await self.convert(copy, check_growth=check_growth, max_bytes=file_copy.require_space(copy.parent))
+            if not found.is_iso:
+                raise unsafe_image_error("the file is a disk image, not an ISO image; add it with image upload")
+            facts = await self.inspect(copy)
+            os.link(copy, target)
+            await asyncio.to_thread(fsync_path, target.parent)
+        except OSError as error:
+            raise disk_error("image-unreadable", "the ISO file", error) from error
+        finally:
+            if not target.exists():
+                copy.unlink(missing_ok=True)
+        return facts
 
     async def inspect(self, path: Path) -> ImageFacts:
         """Check an image file and return its format, sizes and SHA-256."""
@@ -180,14 +242,19 @@ def _inspect(path: Path, check_cancelled: CheckCancelled) -> ImageFacts:
         with open(path, "rb") as file:
             header = read_header(file, size)
             file.seek(0)
-            digest = hashlib.sha256()
-            while chunk := file.read(_CHUNK_BYTES):
-                check_cancelled()
-                digest.update(chunk)
+            sha256 = _checksum(file, check_cancelled)
     except OSError as error:
         raise HostError("image-unreadable", f"{path.name}: {error.strerror}") from error
     file_ownership.set_qemu_group(path, 0o640)
-    return ImageFacts("qcow2", header.virtual_bytes, size, digest.hexdigest())
+    return ImageFacts("qcow2", header.virtual_bytes, size, sha256)
+
+
+def _checksum(file: IO[bytes], check_cancelled: CheckCancelled) -> str:
+    digest = hashlib.sha256()
+    while chunk := file.read(_CHUNK_BYTES):
+        check_cancelled()
+        digest.update(chunk)
+    return digest.hexdigest()
 
 
 def _verify(

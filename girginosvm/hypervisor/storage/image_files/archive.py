@@ -1,4 +1,4 @@
-"""Finds the only disk of an OVA or another tar file, and compares it with the checksums of the manifest."""
+"""Finds a disk of an OVA or another tar file, and compares it with the checksums of the manifest."""
 
 from __future__ import annotations
 
@@ -35,13 +35,15 @@ class _SmallReads(io.BufferedReader):
         return super().read(size)
 
 
-def extract_disk(file: IO[bytes], write: Callable[[bytes], None]) -> Ovf:
-    """Pass the disk of an archive to ``write``, and return what its OVF says. Raises Invalid ``image-unsafe``."""
+def extract_disk(file: IO[bytes], write: Callable[[bytes], None], number: int | None = None) -> Ovf:
+    """Pass the only disk of an archive to ``write``, or that with a number in its OVF, and return what the OVF says.
+
+    Raises Invalid ``image-unsafe``."""
     try:
         with _SmallReads(io.FileIO(file.fileno(), closefd=False)) as source:
             source.seek(0)
             with tarfile.open(fileobj=source, mode="r:") as tar:
-                return _Archive(tar).extract_disk(write)
+                return _Archive(tar).extract_disk(write, number)
     except (tarfile.TarError, ValueError, IndexError, OverflowError, RecursionError) as error:  # all occur in tarfile
         raise unsafe_image_error(f"the archive is incomplete or damaged ({error}); download it again") from error
 
@@ -68,7 +70,7 @@ class _Archive:
                 f"the archive has more than {_MAX_MEMBERS:,} files; unpack it, and upload the disk"
             )
 
-    def extract_disk(self, write: Callable[[bytes], None]) -> Ovf:
+    def extract_disk(self, write: Callable[[bytes], None], number: int | None) -> Ovf:
         # The codec utf-8-sig would be imported here, after this process has given up root.
         manifest = self._small_file(".mf").decode("utf-8", "replace").removeprefix("\ufeff")
         for algorithm, name, digest in _CHECKSUM.findall(manifest):
@@ -76,11 +78,18 @@ class _Archive:
         for digest, name in _PLAIN_CHECKSUM.findall(manifest):
             self._checksums[_base_name(name)] = (_ALGORITHMS[len(digest)], digest.lower())
         description = ovf.parse_ovf(self._small_file(".ovf"))
+        if number is not None:
+            description = Ovf((self._chosen_disk(description.disks, number),), description.firmware)
         name, members = self._find_disk(description.disks)
         chunks = (chunk for member in members for chunk in self._verified(member.name, self._chunks(member)))
         for chunk in self._verified(name, chunks):
             write(chunk)
         return description
+
+    def _chosen_disk(self, disks: tuple[OvfDisk, ...], number: int) -> OvfDisk:
+        if number >= len(disks) or not (self._named(disks[number].name) or self._parts(disks[number])):
+            raise unsafe_image_error(f"the archive has no disk {number}; its OVF names {len(disks)}, counted from 0")
+        return disks[number]
 
     def _find_disk(self, disks: tuple[OvfDisk, ...]) -> tuple[str, list[tarfile.TarInfo]]:
         """Return the members that make the disk, and the name of the whole if they are several."""
@@ -98,9 +107,8 @@ class _Archive:
                 f"the archive has a VMDK in several files; unpack it with tar, {formats.SPLIT_VMDK}"
             )
         if (count := max(len(found), len(disks))) != 1:
-            raise unsafe_image_error(
-                f"the archive has {count} disks instead of one; unpack it with tar, and upload each"
-            )
+            advice = "choose one with --disk" if len(disks) > 1 else "unpack it with tar, and upload each"
+            raise unsafe_image_error(f"the archive has {count} disks instead of one; {advice}")
         if disks and self._format(found[0]) == "raw":  # other formats have their own record of what they need
             _require_size(disks[0], found)
         return "", found

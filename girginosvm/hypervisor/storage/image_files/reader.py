@@ -1,7 +1,8 @@
-"""The process ``girginosvm __read-image FILE PIPE KIND...``, which looks at an uploaded file once.
+"""The process ``girginosvm __read-image FILE PIPE KIND... [DISK]``, which looks at an uploaded file once.
 
 FILE and PIPE are inherited descriptors. A file of one of the packed KINDs is unpacked into the pipe, so the agent
-decides how much is stored. The result is a ``Finding`` in JSON on the standard output.
+decides how much is stored. DISK is the number of a disk in an OVA.
+The result is a ``Finding`` in JSON on the standard output.
 """
 
 from __future__ import annotations
@@ -47,7 +48,8 @@ def _look(file: IO[bytes], pipe: IO[bytes], packed_kinds: list[str]) -> dict[str
             _write(pipe, chunk)
         return {"kind": "compressed"}
     if kind == "tar" and "tar" in packed_kinds:
-        ovf = archive.extract_disk(file, partial(_write, pipe))
+        number = int(packed_kinds[-1]) if packed_kinds[-1].isdigit() else None
+        ovf = archive.extract_disk(file, partial(_write, pipe), number)
         capacity = next((disk.capacity_bytes for disk in ovf.disks if disk.capacity_bytes <= MAX_VIRTUAL), 0)
         return {"kind": "tar", "disk_bytes": capacity, "firmware": ovf.firmware}
     if kind == "qcow2":

@@ -5,13 +5,14 @@ from typing import Any, Final
 from girginosvm.core.holdings import Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.image import commands, queries, responses, schema, service
+from girginosvm.features.image import commands, iso_files, ownership, queries, responses, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.image.reconciler import ImageReconciler  # only the agent needs it
+    from girginosvm.features.image.iso_reconciler import IsoReconciler  # only the agent needs them
+    from girginosvm.features.image.reconciler import ImageReconciler
 
-    return (ImageReconciler(context),)
+    return ImageReconciler(context), IsoReconciler(context)
 
 
 MANIFEST: Final = Feature(
@@ -27,10 +28,27 @@ MANIFEST: Final = Feature(
         commands.UploadImage,
         commands.RemoveImage,
         commands.ReportImage,
+        ownership.ChangeImage,
+        iso_files.ReportIsoFile,
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("image", node=Call(service.fail_downloads_of)),
+        Holding(
+            "image",
+            node=Call(service.fail_downloads_of),
+            customer=Block(
+                phrase("these images are reserved for it"), hint="girginosvm image rm IMAGE", named_by="name", level=3
+            ),
+        ),
+        Holding(
+            "iso_file",
+            node=Delete(),
+            image=Block(
+                phrase("these nodes have its file in their iso directory"),
+                hint=phrase("delete the file in /var/lib/girginosvm/iso; the image goes with it"),
+                named_by="(SELECT name FROM node WHERE id = node)",
+            ),
+        ),
         Holding(
             "image_copy",
             node=(
@@ -60,6 +78,10 @@ MANIFEST: Final = Feature(
         "image.ready.unsigned": "image {name} was added (source: {source}, not signed)",
         "image.failed": "image {name} could not be downloaded: {why}",
         "image.deleted": "image {name} was deleted",
+        "image.renamed": "image {old} was renamed to {name}",
+        "image.reserved": "image {name} is reserved for customer {customer}",
+        "image.shared": "image {name} is no longer reserved for a customer",
+        "image.file-refused": "the ISO file {file} on {node} cannot be used: {why}",
         "image.copied": "image {name} was copied to {node}",
         "image.problem": "image {name} could not be copied to {node}: {why}",
     },

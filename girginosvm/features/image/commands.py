@@ -3,6 +3,8 @@
 import re
 from typing import Annotated, ClassVar, Literal
 
+import msgspec
+
 from girginosvm.core.action import Command, StreamingRequest, action
 from girginosvm.core.errors import Conflict, InUse
 from girginosvm.core.fields import NAME_PATTERN, ImageName, NameOrId, ReportNumber, field
@@ -10,6 +12,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.image import legacy
+from girginosvm.features.image.local_images import require_unreserved_name
 from girginosvm.features.image.records import Image, find_copy, find_image, find_image_by_name
 from girginosvm.features.image.service import get_image
 from girginosvm.features.node import service as nodes
@@ -55,7 +58,7 @@ class PullImage(Command, frozen=True, kw_only=True):
     audit="register image {name}",
     response=dict[str, str],
     status=202,
-    levels=(1, 2),
+    levels=(1, 2, 3),
 )
 class RecordImage(Command, frozen=True, kw_only=True):
     """``state``: ``pulling`` for an image that is downloaded from a mirror, ``ready`` after an upload."""
@@ -81,6 +84,8 @@ class RecordImage(Command, frozen=True, kw_only=True):
     state: Annotated[Literal["pulling", "ready"], field("Whether the file is complete.")] = "pulling"
     id: Annotated[str, field("ID from the upload; empty: a new one.", max_length=36)] = ""
     iso: Annotated[bool, field("Whether it is the image of a CD or DVD.", since=2)] = False
+    origin: Annotated[str, field("The VM or ISO file that it was made from.", max_length=1100, since=3)] = ""
+    customer: Annotated[str, field("ID of the customer that it is reserved for.", max_length=64, since=3)] = ""
 
     def needs_version(self) -> int:
         return 1 if re.match(NAME_PATTERN, self.name) else 2
@@ -95,6 +100,7 @@ class RecordImage(Command, frozen=True, kw_only=True):
                 "image-exists",
                 phrase("an image named {name} already exists (state: {state})", name=self.name, state=existing.state),
             )
+        require_unreserved_name(tx, self.name)
         image = self.id
         if existing is not None:
             tx.execute("DELETE FROM image WHERE id = ?", (existing.id,))
@@ -122,6 +128,8 @@ class RecordImage(Command, frozen=True, kw_only=True):
         )
         if self.iso:
             tx.execute("UPDATE image SET is_iso = 1 WHERE id = ?", (image,))
+        if self.origin or self.customer:
+            tx.execute("UPDATE image SET origin = ?, customer = ? WHERE id = ?", (self.origin, self.customer, image))
         state = "ready" if self.state == "ready" else "wanted"
         tx.insert(
             "image_copy", image=image, node=self.node, state=state, problem_code="", problem="", at_ms=tx.log_time_ms
@@ -193,6 +201,9 @@ class UploadImage(StreamingRequest, frozen=True, kw_only=True):
         Literal["auto", "bios", "uefi"],
         field("Firmware that new VMs of this image get; auto: the one that its OVF or its partitions need."),
     ] = "auto"
+    disk: Annotated[
+        Annotated[int, msgspec.Meta(ge=0, le=255)] | None, field("Which disk of an OVA to take; 0 is the first.")
+    ] = None
 
 
 @action(

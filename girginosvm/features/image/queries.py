@@ -7,6 +7,7 @@ from girginosvm.core.errors import ErrorInfo, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.customer.records import find_customer
 from girginosvm.features.image import records
 from girginosvm.features.image.responses import Image, ImageCopy, Images, MirrorImages
 from girginosvm.features.timestamps import rfc3339
@@ -50,7 +51,8 @@ def copies_of(reader: Reader, *images: str) -> dict[str, list[ImageCopy]]:
     return by_image
 
 
-def to_response(row: _ListedImage, copies: list[ImageCopy]) -> Image:
+def to_response(reader: Reader, row: _ListedImage, copies: list[ImageCopy]) -> Image:
+    owner = find_customer(reader, row.customer) if row.customer else None
     return Image(
         id=row.id,
         name=row.name,
@@ -63,20 +65,24 @@ def to_response(row: _ListedImage, copies: list[ImageCopy]) -> Image:
         min_disk_gb=row.min_disk_gb,
         firmware=row.firmware,
         sha256=row.sha256,
-        source=row.source,
+        source=row.origin or row.source,
         problem=ErrorInfo(row.problem_code, row.problem) if row.problem_code else None,
         copies=copies,
         created_at=rfc3339(row.created_at_ms),
         vms=row.vms,
         retained_disks=row.retained_disks,
         iso=row.is_iso,
+        customer=owner.name if owner else row.customer,
     )
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Find an image by id or name."""
+    """Find an image by id or name, or by the name of its ISO file unless nodes have different ones of that name."""
     image = records.find_image(reader, text) or records.find_image_by_name(reader, text)
-    return image.id if image else None
+    if image is not None:
+        return image.id
+    found = reader.column("SELECT DISTINCT image FROM iso_file WHERE file = ? AND image <> '' ORDER BY image", (text,))
+    return found[0] if len(found) == 1 else None
 
 
 @action("GET /v1/images", cli="image list", permission="image.read", summary="List images", response=Images)
@@ -86,7 +92,7 @@ class ListImages(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Images:
         rows, cursor = load_page(_ListedImage, reader, _SQL, COLUMNS, self)
         copies = copies_of(reader, *(row.id for row in rows))
-        return Images([to_response(row, copies[row.id]) for row in rows], cursor, reader.applied_index)
+        return Images([to_response(reader, row, copies[row.id]) for row in rows], cursor, reader.applied_index)
 
 
 @action("GET /v1/images/{image}", cli="image show", permission="image.read", summary="Show an image", response=Image)
@@ -100,7 +106,7 @@ class ShowImage(Query, frozen=True, kw_only=True):
         row = reader.load_one(_ListedImage, f"{_SQL} WHERE image.id = ?", (self.image,))
         if row is None:
             raise NotFound("image-missing", phrase("there is no image {image}", image=self.image))
-        return to_response(row, copies_of(reader, self.image)[self.image])
+        return to_response(reader, row, copies_of(reader, self.image)[self.image])
 
 
 @action(

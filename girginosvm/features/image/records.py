@@ -25,6 +25,8 @@ class Image(Record, frozen=True, kw_only=True):
     problem: str
     created_at_ms: int
     is_iso: bool = False  # the image of a CD or DVD; its file is in qcow2 format, too
+    origin: str = ""  # vm:NAME or iso:FILE, if a node has made it
+    customer: str = ""  # the only customer whose VMs may get it
 
 
 class Copy(Record, frozen=True, kw_only=True):

@@ -16,7 +16,8 @@ class ImageCopy(msgspec.Struct, frozen=True, kw_only=True):
 
 class Image(msgspec.Struct, frozen=True, kw_only=True):
     """An image that VMs are created from. ``vms`` and ``retained_disks``: number of VMs and of retained disks that are
-    linked clones of it; the image cannot be deleted while there are any."""
+    linked clones of it; the image cannot be deleted while there are any. ``customer``: the one that it is reserved
+    for."""
 
     id: str
     name: str
@@ -36,6 +37,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     vms: int
     retained_disks: int
     iso: bool
+    customer: str = ""
 
 
 class MirrorImage(msgspec.Struct, frozen=True, kw_only=True):

@@ -39,4 +39,16 @@ DROP TABLE image_gone_before;
 """,
     ),
     SchemaChange(3, "ALTER TABLE image ADD COLUMN is_iso INTEGER NOT NULL DEFAULT 0;\n", level=2),
+    SchemaChange(
+        4,
+        """
+ALTER TABLE image ADD COLUMN origin TEXT NOT NULL DEFAULT '';
+ALTER TABLE image ADD COLUMN customer TEXT NOT NULL DEFAULT '';
+CREATE TABLE iso_file (
+  node TEXT NOT NULL, file TEXT NOT NULL, stamp TEXT NOT NULL, image TEXT NOT NULL, problem TEXT NOT NULL,
+  PRIMARY KEY (node, file)
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

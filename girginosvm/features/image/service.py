@@ -15,6 +15,8 @@ from girginosvm.state.versions import since
 
 # The source of an uploaded image. No mirror has it.
 UPLOADED: Final = "upload"
+# The kind of the task that makes an image from a VM.
+IMAGE_TASK: Final = "vm.image"
 
 
 def get_image(db: Database, image: str) -> Image:
@@ -117,7 +119,12 @@ def known_images(reader: Reader, node: str) -> frozenset[str]:
         "UNION SELECT id FROM image WHERE node = ? AND state = 'failed' ORDER BY id",
         (node,) * 3,
     )
-    return frozenset(images)
+    return frozenset((*images, *images_being_made(reader).values()))
+
+
+def images_being_made(db: Database) -> dict[str, str]:
+    """Return the IDs of the images that are being made from VMs, by their names. They have no rows yet."""
+    return db.mapping("SELECT task ->> 'name', task ->> 'image' FROM vm_task WHERE kind = ? ORDER BY vm", (IMAGE_TASK,))
 
 
 def local_images(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:

@@ -3,15 +3,18 @@ import { fact, section } from "../../components/detail_panel.js";
 import { withDocumentation } from "../../components/documentation_link.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
+import { actionDialog } from "../../components/forms/action_dialog.js";
 import { column, nameColumn, resourcePage } from "../../components/lists/resource_page.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
+import { get } from "../../http.js";
 import { bytes, errorText, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
-import { rowsOf } from "../../store.js";
+import { reloadSoon, rowsOf } from "../../store.js";
 import { removeImage } from "../delete_dialogs.js";
+import { changeButton, showFailure } from "../vm/vm_dialog.js";
 
 const stateOf = (image) => (image.problem ? "failed" : image.state);
 /** VMs whose first disk was created from this image. */
@@ -34,6 +37,7 @@ function imageDetails(image) {
       fact(t("fact.grows"), !image.iso && `${number(image.virtual_gb)} GiB`),
       fact(t("fact.firmware"), image.firmware?.toUpperCase()),
       fact(t("col.source"), image.source),
+      image.customer && fact(t("field.image-customer"), image.customer),
       fact("SHA-256", h("span", { class: "mono" }, image.sha256)),
       fact(t("fact.created"), time(image.created_at)),
       fact(t("fact.id"), h("span", { class: "mono" }, image.id)),
@@ -54,6 +58,28 @@ function imageDetails(image) {
       image.vms ? t("image.needed", { n: number(image.vms) }) : t("image.unused"),
     ),
   ];
+}
+
+/** Rename an image, or change the customer that it is reserved for. */
+async function changeImage(image) {
+  const { items } = await get("/v1/customers?sort=name&limit=1000");
+  const names = new Set([...items.map(({ name }) => name), image.customer].filter(Boolean));
+  const customer = {
+    default: image.customer,
+    isCurrent: true,
+    choices: [["", t("image.no-customer")], ...[...names].map((name) => [name, name])],
+    "x-form": { label: "image-customer", hint: "image-customer" },
+  };
+  await actionDialog({
+    action: "ChangeImage",
+    fixed: { image: image.id },
+    shown: { image: image.name },
+    title: t("image-set.title", { name: image.name }),
+    button: t("image-set.do"),
+    formOptions: { overrides: { name: { default: image.name, isCurrent: true }, customer } },
+    isReady: (values) => Object.keys(values).length > 0,
+    done: () => reloadSoon("images"),
+  });
 }
 
 /** The page. */
@@ -108,6 +134,7 @@ export const imagesPage = (rest) =>
             { class: "btn compact", href: `${to("machines", "new")}?image=${encodeURIComponent(image.name)}` },
             t("vm.create"),
           ),
+        changeButton(t("image-set"), "image.change", () => changeImage(image).catch(showFailure)),
         writeButton(
           h(
             "button",

@@ -63,7 +63,8 @@ function drawForm(element, { schema, method, path, cli, positionals }) {
   const submitButton = writeButton(h("button", { type: "submit", class: "btn primary" }, t("upload")));
   const status = h("p", { class: "description", role: "status" });
   let fields = null;
-  fields = form(schema, { groups: ["image"], onChange: () => fields && updateEquivalent() });
+  const overrides = { disk: { "x-form": { label: "ova-disk", hint: "ova-disk" } } };
+  fields = form(schema, { groups: ["image"], overrides, onChange: () => fields && updateEquivalent() });
   element.lastChild.replaceWith(
     h(
       "form",
@@ -97,14 +98,15 @@ function drawForm(element, { schema, method, path, cli, positionals }) {
   async function submit(event) {
     event.preventDefault();
     error.box.hidden = true;
-    const { name, firmware } = fields.values();
+    const { name, ...options } = fields.values();
     const [chosenFile] = file.files;
     if (!name) return fields.showErrors([{ pointer: "/name", detail: t("upload.no-name") }]);
     if (!chosenFile) return error.show({ message: t("upload.no-file") });
     submitButton.disabled = true;
     status.textContent = t("upload.runs");
     try {
-      const query = firmware ? `?${new URLSearchParams({ firmware })}` : "";
+      const given = Object.entries(options).filter(([, value]) => value || value === 0);
+      const query = given.length ? `?${new URLSearchParams(given)}` : "";
       await upload(name, path.replace("{name}", encodeURIComponent(name)) + query, chosenFile);
       reloadSoon("images", 0);
       toast(t("said.uploaded", { name }));

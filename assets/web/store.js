@@ -118,6 +118,7 @@ const LISTS_BY_TABLE = {
   backup_policy: ["backupStatus"],
   backup_key: ["recoveryKeys"],
   center_backup: [],
+  vm_export: [],
   cluster_restore: ["restored", "restoreState"],
   expected_vm: ["restored"],
   alert: ["alerts"],

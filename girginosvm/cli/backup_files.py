@@ -49,13 +49,13 @@ def _download(invocation: Invocation, query: dict[str, Any], target: str, client
         return next(chunks, b""), chunks
 
     try:
-        with open(console.stdout.fileno(), "wb", closefd=False) if target == "-" else _new_file(target) as file:
+        with open(console.stdout.fileno(), "wb", closefd=False) if target == "-" else new_file(target) as file:
             first, others = _when_open(begin, console)
             size_bytes = file.write(first) + sum(map(file.write, others))
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise _not_written(target, error.strerror or str(error)) from None
+        raise not_written(target, error.strerror or str(error)) from None
     except CliError as error:
         if error.code == "connection-lost":
             error.detail = "the download has ended early"
@@ -66,11 +66,11 @@ def _download(invocation: Invocation, query: dict[str, Any], target: str, client
 
 
 @contextlib.contextmanager
-def _new_file(target: str) -> Iterator[IO[bytes]]:
+def new_file(target: str) -> Iterator[IO[bytes]]:
     """The file gets its name only when it is complete. Only its owner can read it."""
     path = os.path.abspath(os.path.expanduser(target))
     if os.path.lexists(path):
-        raise _not_written(target, "it exists already")
+        raise not_written(target, "it exists already")
     descriptor, partial = tempfile.mkstemp(prefix=".girginosvm-", suffix=".part", dir=os.path.dirname(path))
     try:
         with open(descriptor, "wb") as file:
@@ -78,7 +78,7 @@ def _new_file(target: str) -> Iterator[IO[bytes]]:
             file.flush()
             os.fsync(descriptor)
         if os.path.lexists(path):
-            raise _not_written(target, "it exists already")
+            raise not_written(target, "it exists already")
         os.rename(partial, path)
     finally:
         with contextlib.suppress(FileNotFoundError):
@@ -98,5 +98,6 @@ def _when_open(request: Callable[[], T], console: Console) -> T:
         time.sleep(_PAUSE_S)
 
 
-def _not_written(target: str, reason: str) -> CliError:
+def not_written(target: str, reason: str) -> CliError:
+    """Return the error for a file that cannot be written."""
     return CliError("Invalid", "output-not-written", f"cannot write {target}: {reason}", hint="choose another --output")

@@ -187,6 +187,11 @@ class CommandLine:
             from girginosvm.cli import backup_files  # rarely needed
 
             return backup_files.run(invocation, client, self._console)
+        if command["name"] == "export download" or (command["name"] == "vm export" and invocation.options._output):
+            from girginosvm.cli import exports  # rarely needed
+
+            save = exports.export_to_file if command["name"] == "vm export" else exports.download
+            return save(invocation, client, self._console)
         if command["name"] in ("ha screenshot", "vm backup screenshot") and invocation.is_table:
             from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
 

@@ -138,6 +138,8 @@ class NodeContext:
         # Ends a backup that reads the disks of a VM, and waits for that. The log cancels it before the disks are
         # changed, moved or deleted, but this node may still be ending it then. ``vm_backup`` sets this.
         self.release_disks: Callable[[str], Awaitable[None]] = _nothing_to_release
+        # The VMs whose disks a task is copying with the driver of backups. ``vm_backup`` leaves their exports alone.
+        self.exporting_vms: set[str] = set()
 
     def image_path(self, name: str) -> Path:
         """The path of a file in the image directory."""

@@ -61,6 +61,7 @@ FEATURES: Final = (
     "backup_policy",
     "restore_test",
     "backup_files",
+    "vm_export",
     "customer",
     "suspension",
     "tenant",

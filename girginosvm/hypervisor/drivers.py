@@ -13,6 +13,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
+from girginosvm.core.backup.exports import ExportedDisk
 from girginosvm.core.host.disk_types import DiskScan, ScanOrder
 from girginosvm.core.host.host_types import (
     DiskCopySpec,
@@ -347,9 +348,24 @@ class Leases(Protocol):
 class Images(Protocol):
     """The image store of this node."""
 
-    async def convert(self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int) -> UploadFacts:
+    async def convert(
+        self, path: Path, *, check_growth: Callable[[int], None], max_bytes: int, disk: int | None = None
+    ) -> UploadFacts:
         """Replace an upload in another format by a qcow2 file of at most ``max_bytes``. ``check_growth`` is called
-        before an unpacked file grows to a size. Returns what the file says about itself."""
+        before an unpacked file grows to a size. ``disk`` chooses one of an OVA.
+
+        Returns what the file says about itself."""
+        ...
+
+    async def copy_disk(
+        self, disk: ExportedDisk, target: Path, disk_format: str, on_progress: Callable[[float], None]
+    ) -> ImageFacts:
+        """Replace ``target`` by a copy of a disk, as qcow2 or vmdk. Raises HostError, also ``disk-full``."""
+        ...
+
+    async def import_iso(self, source: Path, stamp: str, target: Path) -> ImageFacts | None:
+        """Make an image of an ISO file, or return None if that no longer has its stamp. Raises Invalid for a wrong
+        file. The caller removes the ``unrecorded_mark`` of the image when it has recorded it."""
         ...
 
     async def inspect(self, path: Path) -> ImageFacts:

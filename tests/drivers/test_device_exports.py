@@ -30,5 +30,6 @@ def test_block_devices_are_backed_up_while_their_vm_runs_and_while_it_is_off() -
     assert seen["checksums"][0] == seen["checksums"][1]
     assert seen["running"] == [[[number * MIB, MIB]] for number in range(3)]
     assert seen["stopped"] == [None] * 3
+    assert seen["files"] == [True] * 6
     assert seen["refusals"] == ["replica-in-use", "program-failed"]
     assert not seen["is_intact_after_start"]

@@ -301,7 +301,7 @@ CREATE TABLE image (
   min_disk_gb INTEGER NOT NULL, firmware TEXT NOT NULL, signed INTEGER NOT NULL, source TEXT NOT NULL,
   node TEXT NOT NULL, state TEXT NOT NULL CHECK (state IN ('pulling', 'ready', 'failed')),
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, created_at_ms INTEGER NOT NULL
-, is_iso INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
+, is_iso INTEGER NOT NULL DEFAULT 0, origin TEXT NOT NULL DEFAULT '', customer TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE TABLE image_copy (
   image TEXT NOT NULL, node TEXT NOT NULL, state TEXT NOT NULL CHECK (state IN ('wanted', 'ready')),
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (image, node)
@@ -309,6 +309,10 @@ CREATE TABLE image_copy (
 CREATE INDEX image_copy_node ON image_copy (node, state);
 CREATE TABLE image_gone (
   id TEXT NOT NULL, node TEXT NOT NULL, format TEXT NOT NULL, PRIMARY KEY (id, node)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE iso_file (
+  node TEXT NOT NULL, file TEXT NOT NULL, stamp TEXT NOT NULL, image TEXT NOT NULL, problem TEXT NOT NULL,
+  PRIMARY KEY (node, file)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE join_token (
   token_hash TEXT PRIMARY KEY, created_index INTEGER NOT NULL, created_by TEXT NOT NULL, expires_at_ms INTEGER NOT NULL,
@@ -1172,6 +1176,12 @@ CREATE TABLE vm_disk (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_disk_path ON vm_disk (path);
 CREATE INDEX vm_disk_pool ON vm_disk (pool);
+CREATE TABLE vm_export (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, type TEXT NOT NULL,
+  file TEXT NOT NULL, size_bytes INTEGER NOT NULL, consistency TEXT NOT NULL, created_at_ms INTEGER NOT NULL,
+  expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_export_vm ON vm_export (vm);
 CREATE TABLE vm_foreign (
   node TEXT NOT NULL, id TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL, state TEXT NOT NULL,
   vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, firmware TEXT NOT NULL, disks TEXT NOT NULL,

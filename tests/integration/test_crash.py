@@ -39,6 +39,7 @@ from tests.integration.test_replicas import REPLICA_FAILPOINTS
 from tests.integration.test_two_nodes import COPY_FAILPOINTS
 from tests.integration.test_uefi_variables import FIRMWARE_FAILPOINTS
 from tests.integration.test_vm_backups import BACKUP_FAILPOINTS
+from tests.integration.test_vm_exports import EXPORT_FAILPOINTS
 from tests.integration.test_vm_restores import VM_RESTORE_FAILPOINTS
 from tests.integration.test_warm_standbys import WARM_STANDBY_FAILPOINTS
 from tests.support import node_audit, snapshot_failpoints
@@ -52,6 +53,7 @@ from tests.support.crash_cases import (
 )
 from tests.support.kill_points import kill_points, marks_of
 from tests.support.node_processes import REPO, Node, create_qcow2
+from tests.unit.features.image.test_iso_files import ISO_FAILPOINTS
 
 # Segments and compaction limits so small that a few entries fill several segments.
 SMALL_JOURNAL = {"GIRGINOSVM_JOURNAL_SEGMENT_BYTES": "16384", "GIRGINOSVM_JOURNAL_COMPACT_ENTRIES": "20"}
@@ -99,6 +101,8 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *PROBE_FAILPOINTS,
         *FREEZE_FAILPOINTS,
         *BACKUP_FAILPOINTS,
+        *EXPORT_FAILPOINTS,
+        *ISO_FAILPOINTS,
         *VM_RESTORE_FAILPOINTS,
         *LIVE_RESTORE_FAILPOINTS,
         *NETWORK_FAILPOINTS,

@@ -12,10 +12,11 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.parsing.units import MIB
+from girginosvm.hypervisor.process import run
 from tests.drivers.export_hosts import DISK_BYTES, QemuExportHost, checksum, read_backup
 from tests.support.lvm_scenario import POOLS, create_pools
 from tests.support.volume_scenarios import VM, spec
@@ -42,6 +43,17 @@ async def create_disks(node: QemuExportHost) -> list[DiskSpec]:
     ]
 
 
+async def copy_to_files(node: QemuExportHost, vm: DomainSpec, disk_format: str) -> list[bool]:
+    """Copy the disks as `vm export` does, and return for each whether its file has what was written."""
+    file, expected, results = node.pool / "exports/copy", node.pool / "expected", []
+    for disk, source in zip((await node.begin(vm, "copy", destination="export")).disks, vm.disks, strict=True):
+        await node.drivers.images.copy_disk(disk, file, disk_format, lambda percent: None)
+        expected.write_bytes(node.written[source.path])
+        results.append((await run("qemu-img", "compare", str(file), str(expected))).code == 0)
+    assert await node.drivers.disk_exports.finish(vm.id, succeeded=False)
+    return results
+
+
 async def back_up() -> dict[str, Any]:
     root = Path("/var/lib/exports")
     root.mkdir()
@@ -55,8 +67,10 @@ async def back_up() -> dict[str, Any]:
         node.backups["one", disk.name] = read_backup(disk)
     seen["checksums"] = [before, [checksum(node.backups["one", disk.name]) for disk in export.disks]]
     await node.drivers.disk_exports.finish(vm.id, succeeded=True)
+    seen["files"] = await copy_to_files(node, vm, "vmdk")
     seen["running"] = await node.back_up(vm, "two", "one")
     await node.drivers.domains.power_off(vm.id, generation=1)
+    seen["files"] += await copy_to_files(node, vm, "qcow2")
     seen["stopped"] = await node.back_up(vm, "three", "two")
     await node.begin(vm, "four")
     seen["refusals"] = []

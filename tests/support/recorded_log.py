@@ -69,6 +69,7 @@ from tests.support.recorded_alerts import record_alerts
 from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_customers import record_customers
+from tests.support.recorded_exports import record_exports
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
@@ -117,6 +118,7 @@ def record_log(engine: Engine) -> None:
         record_alerts,
         record_backup_policies,
         record_vm_backups,
+        record_exports,
         record_plans,
         record_customers,
         record_processors,

@@ -144,6 +144,8 @@ def build_parser(
         option_group.add_argument("--filter", dest="_filter", action=JoinWithCommas, metavar="FILTER", help=filter_help)
     if writes_file(command):
         output_help = "download PATH to this new file, a directory as a tar file; - is standard output"
+        if "export" in command["name"]:
+            output_help = "download the export to this new file; - is standard output"
         option_group.add_argument("--output", dest="_output", metavar="FILE", help=output_help)
     if command["name"] == "update apply":
         file_help = "instead of the mirror: the bundle of a release, as a file or URL; - is standard input"
@@ -195,7 +197,7 @@ def accepts_several(command: CliCommand) -> bool:
 
 def writes_file(command: CliCommand) -> bool:
     """Return whether `--output` names a file for this command, instead of a format."""
-    return command["name"] == "vm backup files"
+    return command["name"] in ("vm backup files", "vm export", "export download")
 
 
 def accepts_filter(command: CliCommand) -> bool:

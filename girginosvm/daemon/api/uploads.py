@@ -63,7 +63,9 @@ class ImageUploads:
                 partial(_check_growth, upload.path.parent, MAX_UPLOAD_BYTES),
             )
             store = self._context.host.images
-            found = await store.convert(upload.path, check_growth=check_growth, max_bytes=max(0, free_bytes))
+            found = await store.convert(
+                upload.path, check_growth=check_growth, max_bytes=max(0, free_bytes), disk=request.disk
+            )
             facts = await store.inspect(upload.path)
             target = self._context.image_path(images.file_name(image_id, facts.format))
             record = RecordImage(

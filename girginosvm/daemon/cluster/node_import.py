@@ -185,6 +185,8 @@ def _record_image(row: Row, node: str) -> RecordImage:
         state="ready",
         id=row["id"],
         iso=bool(row.get("is_iso")),
+        origin=row.get("origin", ""),
+        customer=row.get("customer", ""),
     )
 
 

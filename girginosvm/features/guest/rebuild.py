@@ -18,6 +18,7 @@ from girginosvm.features.guest.cloud_init import find_draft
 from girginosvm.features.hardware.commands import require_firmware_on_standby
 from girginosvm.features.hardware.disks import get_changeable_vm
 from girginosvm.features.image import service as images
+from girginosvm.features.image.ownership import require_usable_in
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.disks import has_backing
@@ -142,6 +143,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
                 "confirm-missing", phrase("this replaces the system of VM {name}", name=row.name), hint="--confirm"
             )
         image = images.get_disk_image(tx, self.image or row.image)
+        require_usable_in(tx, image.id, row.project)
         old = disks_of(tx, self.vm)[0]
         size_bytes, firmware = max(old.size_bytes, images.min_disk_gb(image) * GIB), image.firmware
         require_space(tx, row.node, old.pool, size_bytes)

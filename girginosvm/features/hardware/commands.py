@@ -18,6 +18,7 @@ from girginosvm.features.hardware.group_change import change_group
 from girginosvm.features.hardware.plan_change import limits_of_provider, rebook
 from girginosvm.features.hardware.project_change import check_project_change
 from girginosvm.features.image import service as images
+from girginosvm.features.image.ownership import require_usable_in
 from girginosvm.features.node import service as nodes
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
@@ -270,6 +271,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         iso = options.iso if self.iso is None else self.iso
         if self.iso:
             images.require_iso(tx, self.iso)
+            require_usable_in(tx, self.iso, self.project or row.project)
             _request_iso_on_standby(tx, row, self.iso)
             images.request_copy(tx, self.iso, row.node)
         if self.boot == "iso" and not iso:

@@ -11,6 +11,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.service import get_customer
+from girginosvm.features.image.ownership import require_usable_by
 from girginosvm.features.network.records import get_network
 from girginosvm.features.offer.service import KINDS, OfferKind, name_of
 from girginosvm.state.tx import Tx
@@ -81,6 +82,8 @@ class AddOffers(_OfferCommand, frozen=True, kw_only=True):
                     "cannot offer the network {name}: only the project {project} may use it", name=name, project=project
                 )
                 raise Conflict("offer-private", detail)
+            if kind == "image":
+                require_usable_by(tx, object_id, self.customer)
             values = (tx.new_id(), tx.index, kind, object_id, self.customer)
             if tx.execute("INSERT OR IGNORE INTO offer VALUES (?, ?, ?, ?, ?)", values):
                 self.write_event(tx, "offer.added", kind, object_id, name)

@@ -65,6 +65,7 @@ _OTHER_CODES: Final = {
     "numa-node-full": _NO_CAPACITY.code,
     "pool-full": _NO_CAPACITY.code,
     "iso-missing": "image-missing",
+    "image-private": "image-missing",
     "vm-backup-missing": "backup-missing",
     "vm-migrating": "vm-busy",
 }

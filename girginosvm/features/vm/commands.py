@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.vm_external_ids import require_free_external_id
 from girginosvm.features.firewall import service as firewalls
 from girginosvm.features.image import service as images
+from girginosvm.features.image.ownership import require_usable_in
 from girginosvm.features.network import service as networks
 from girginosvm.features.network.projects import check_project
 from girginosvm.features.node import service as nodes
@@ -216,6 +217,7 @@ class CreateVm(Command, frozen=True, kw_only=True):
         require_free_external_id(tx, self.external_id)
         check_name_free(tx, self.project, self.name)
         image = images.get_ready_image(tx, self.image)
+        require_usable_in(tx, image.id, self.project)
         is_iso, hardware = image.is_iso, new_hardware(tx, self, image)
         pool = storage.pool_capacity(tx, self.pool)
         placement = self._place(tx, pool, hardware)

@@ -68,7 +68,7 @@ class BackupReconciler:
             if work.backup not in wanted:
                 work.interrupt(phrase("it is no longer wanted"))
         self._leftovers = {export.vm for export in await self._context.host.disk_exports.observe()}
-        for vm in sorted(self._leftovers - self._work.keys()):
+        for vm in sorted(self._leftovers - self._work.keys() - self._context.exporting_vms):
             queue.keep_running(f"{vm} export", partial(self._end_export, vm))
         for run in rows:
             self._steer(run, queue, is_ready=run.id in ready)
@@ -145,6 +145,8 @@ class BackupReconciler:
         return now if now is not None and now.id == run.id and now.attempts > run.attempts else None
 
     async def _end_export(self, vm: str) -> None:
+        if vm in self._context.exporting_vms:
+            return
         leftovers = set() if self._leftovers is None else self._leftovers
         leftovers.add(vm)
         await self._context.host.disk_exports.finish(vm, succeeded=False)

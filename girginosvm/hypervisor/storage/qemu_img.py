@@ -83,6 +83,19 @@ async def convert(
     _require_success(result)
 
 
+async def convert_raw(
+    source: str, target: Path, disk_format: str, options: str, on_progress: Callable[[float], None]
+) -> None:
+    """Write a raw disk, given by its path or NBD URI, to a file of a format. Raises HostError ``program-failed``."""
+    result = await _run_limited(
+        *("convert", "-p", "-t", "writeback", "-f", "raw", "-O", disk_format, "-o", options, source, str(target)),
+        timeout_s=COPY_TIMEOUT_S,
+        writes_bytes=_LARGEST_FILE_BYTES,
+        on_output=partial(_report_progress, on_progress),
+    )
+    _require_success(result)
+
+
 def _report_progress(on_progress: Callable[[float], None], output: bytes) -> None:
     if percentages := _PROGRESS.findall(output):
         on_progress(float(percentages[-1]))

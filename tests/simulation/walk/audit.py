@@ -26,7 +26,7 @@ _EVENTS_OF_NODES = {
         "vm.firewall-failed",
         "pool.added",
     ),
-    *("image.ready", "image.copied", "image.problem", "vm.brought"),
+    *("image.ready", "image.copied", "image.problem", "vm.export-expired", "vm.brought"),
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.core.parsing.units import GIB
+from girginosvm.hypervisor.backup.reader import open_disk
 from girginosvm.hypervisor.fake import replicas as fake_replicas
 from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
@@ -169,10 +170,20 @@ class Migrations(FakeMigrations):
 
 
 class Images:
-    """Images are empty files."""
+    """Images are empty files. The copy of a disk has its marker, and takes ``copy_s``."""
+
+    copy_s = 3
 
     def __init__(self, state):
         self._state = state
+
+    async def copy_disk(self, disk, target, disk_format, on_progress):
+        await self._state.apply_faults("images.copy_disk")
+        target.parent.mkdir(exist_ok=True)
+        with open_disk(disk) as source:
+            size_bytes = target.write_bytes(source.read(0, 256).rstrip(b"\0") or b"\0")
+        await asyncio.sleep(self.copy_s)
+        return ImageFacts(disk_format, disk.size_bytes, size_bytes, "0" * 64)
 
     async def receive(self, fetch, target, *, sha256, size_bytes):
         await self._state.apply_faults("images.receive")

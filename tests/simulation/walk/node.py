@@ -18,7 +18,7 @@ from tests.support.stand_in_workers import StandInWorkers
 _RESTART_S = 2
 
 # Reconcilers that only measure the host, and use its files.
-_LEFT_OUT = ("metrics", "storage_health", "usage")
+_LEFT_OUT = ("iso_files", "metrics", "storage_health", "usage")
 
 
 class Node:

@@ -22,6 +22,7 @@ import { replicaFingerprint } from "../ha/vm_replicas.js";
 import { serialOutput } from "./serial.js";
 import * as power from "./vm_actions.js";
 import { consoleTab } from "./vm_console.js";
+import { createImage, exportsTab } from "./vm_exports.js";
 import { addSshKeys, editUserData, rebuildVm, setPassword } from "./vm_guest.js";
 import { schedulesTab } from "./vm_schedules.js";
 import { changeSettings, cloneVm } from "./vm_settings.js";
@@ -40,6 +41,7 @@ const TABS = [
   "firewall",
   "snapshots",
   "backups",
+  "exports",
   "schedules",
   "history",
 ];
@@ -51,11 +53,12 @@ const VIEWS = {
   traffic: trafficTab,
   snapshots: snapshotsTab,
   backups: backupsTab,
+  exports: exportsTab,
   schedules: schedulesTab,
   history: eventsTab,
 };
 const CONSOLE_TABS = ["console", "serial"];
-const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "schedules"];
+const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules"];
 const FULL_WIDTH_TABS = ["console", "firewall"];
 // These can change without an event about the VM.
 const QUIET_TABLES = ["vm_restart", "snapshot"];
@@ -68,6 +71,7 @@ export function vmDetail(id, visit) {
   let vm = rowsOf("vms").get(id) ?? null;
   let details = null;
   let tab = "summary";
+  const hasLink = (name) => name !== "exports" || name === tab; // the menu opens it
   let view = null;
   let firewall = null; // kept while other tabs are open, with its unsaved edits
   let loadProblem = null;
@@ -142,7 +146,7 @@ export function vmDetail(id, visit) {
     if (head.dataset.fingerprint !== headingFingerprint) head.replaceChildren(...heading(vm, visit));
     head.dataset.fingerprint = headingFingerprint;
     tabs.replaceChildren(
-      ...visibleTabs().map((tabName) =>
+      ...visibleTabs().filter(hasLink).map((tabName) =>
         h(
           "a",
           {
@@ -161,7 +165,7 @@ export function vmDetail(id, visit) {
     if (drawTab) body.replaceChildren(...drawTab(vm, details).filter(Boolean));
     else if (MANAGED_TABS.includes(tab) && vm.ours === false)
       body.replaceChildren(h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node })));
-    else if (["snapshots", "backups"].includes(tab) && vm.adopted) body.replaceChildren(adoptedNote());
+    else if (["snapshots", "backups", "exports"].includes(tab) && vm.adopted) body.replaceChildren(adoptedNote());
     // Before the VM was loaded, the body had other content.
     else if (view && view.element.parentNode !== body) body.replaceChildren(view.element);
     dispatchEvent(new Event("crumbs"));
@@ -338,6 +342,8 @@ function menuItems(vm, isOn, visit) {
     [
       canMove && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
       !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
+      !vm.adopted && item("vm-image", "images", "image.create", createImage),
+      !vm.adopted && item("tab.exports", "down", "vm.export", () => visit(vm.id, "exports")),
     ],
     [
       hasPower && item("off", "power", "vm.power", power.powerOff),

@@ -21,5 +21,7 @@ def test_every_agent_request_has_one_handler() -> None:
         "ExportMetrics",
         "DownloadBackupFile",
         "RelayBackupFiles",
+        "DownloadExport",
+        "RelayExport",
         "SendBundle",
     }  # not JSON

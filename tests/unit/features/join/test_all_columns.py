@@ -31,6 +31,7 @@ TABLES_LEFT_OUT = {
     "its standby node is in the old cluster": {"restore_replication"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
+    "an export is only kept for its download": {"vm_export"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},
     "customers and their usage stay in the old cluster": {"vm_owner", "traffic"},
     "alerts stay in the old cluster": {"vm_crash"},

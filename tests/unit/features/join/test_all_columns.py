@@ -32,6 +32,7 @@ TABLES_LEFT_OUT = {
     "its standby node is in the old cluster": {"restore_replication", "vm_tpm", "drill_run", "drill_result"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "backup policies stay in the archive": {"backup_attempt"},
+    "an export is only kept for its download": {"vm_export"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},
     "customers and their usage stay in the old cluster": {"vm_owner", "traffic"},
     "the snapshot is made again, without a standby node": {"snapshot_standby"},

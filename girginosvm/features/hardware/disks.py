@@ -21,6 +21,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.snapshot import changed_disks
 from girginosvm.features.snapshot.service import require_no_snapshots
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.records import Pool
 from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.records import Disk, Vm, disks_of
@@ -49,7 +50,7 @@ def _require_changeable_copies(tx: Tx, row: Vm, what: Message) -> None:
 
 
 @since(level=3, before=legacy.get_vm_for_disk_change)
-def _get_vm(tx: Tx, vm: str) -> Vm:
+def get_vm_for_change(tx: Tx, vm: str) -> Vm:
     """Return a VM whose disks can be added, enlarged or removed."""
     row = tasks.get_own_vm(tx, vm)
     _require_changeable_copies(tx, row, phrase("get other disks"))
@@ -63,7 +64,8 @@ def _require_growable(tx: Tx, row: Vm, disk: Disk) -> None:
         raise Conflict("disk-unsupported", phrase("a replicated disk on LVM cannot be enlarged"), hint=hint)
 
 
-def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
+def get_disk(tx: Tx, row: Vm, number: int) -> Disk:
+    """Return a disk of a VM. Raises NotFound ``disk-missing``."""
     disk = tx.load_one(Disk, "SELECT * FROM vm_disk WHERE vm = ? AND n = ?", (row.id, number))
     if disk is None:
         hint = phrase("girginosvm vm show {name} lists its disks", name=row.name)
@@ -71,6 +73,43 @@ def _get_disk(tx: Tx, row: Vm, number: int) -> Disk:
             "disk-missing", phrase("VM {name} has no disk {number}", name=row.name, number=number), hint=hint
         )
     return disk
+
+
+def free_number(tx: Tx, row: Vm) -> int:
+    """Return the number for a further disk. Raises Conflict ``too-many-devices``."""
+    number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks_of(tx, row.id)})
+    if number == MAX_DISKS:
+        raise Conflict(
+            "too-many-devices",
+            phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
+        )
+    return number
+
+
+def pool_for_new_disk(tx: Tx, row: Vm, pool_id: str) -> Pool:
+    """Return a pool. Raises an error if the VM cannot have a disk there."""
+    pool = storage.get_pool(tx, pool_id)
+    if default_format(pool.path) != "qcow2":
+        require_no_snapshots(tx, row, phrase("have a disk added on LVM"))
+    return pool
+
+
+def insert_empty_disk(tx: Tx, row: Vm, number: int, pool: Pool, size_bytes: int) -> None:
+    """Book a further disk, whose volume a task has to create."""
+    require_space(tx, row.node, pool.id, size_bytes)
+    disk_format = default_format(pool.path)
+    disk = Disk(
+        vm=row.id,
+        n=number,
+        pool=pool.id,
+        path=target_path(pool.path, row.id, number, row.generation + 1, disk_format),
+        format=disk_format,
+        size_bytes=size_bytes,
+        image="",
+        image_format="",
+        full_copy=True,
+    )
+    rows.insert_disk(tx, disk)
 
 
 class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
@@ -82,7 +121,7 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
     number: int
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        size = format_size(_get_disk(tx, vm, self.number).size_bytes)
+        size = format_size(get_disk(tx, vm, self.number).size_bytes)
         text = event_text("vm.disk-added", name=vm.name, number=self.number, size=size)
         tx.event("vm.disk-added", "vm", vm.id, text)
         changed_disks.record_added_disk(tx, vm.id, self.number)
@@ -92,7 +131,7 @@ class AttachDiskTask(tasks.Task, frozen=True, kw_only=True):
         rows.delete_disk(tx, vm.id, self.number)
 
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
-        tasks.discard_volume(tx, vm, _get_disk(tx, vm, self.number))
+        tasks.discard_volume(tx, vm, get_disk(tx, vm, self.number))
 
 
 @action(
@@ -114,34 +153,12 @@ class AddDisk(Command, frozen=True, kw_only=True):
     pool: Annotated[str, field("Storage pool; empty: that of the first disk.", resource="pool", max_length=63)] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = _get_vm(tx, self.vm)
-        disks = disks_of(tx, self.vm)
-        number = min(set(range(MAX_DISKS + 1)) - {disk.n for disk in disks})
-        if number == MAX_DISKS:
-            raise Conflict(
-                "too-many-devices",
-                phrase("VM {name} has {max_disks} disks, which is the limit", name=row.name, max_disks=MAX_DISKS),
-            )
-        pool = storage.get_pool(tx, self.pool or disks[0].pool)
-        if default_format(pool.path) != "qcow2":
-            require_no_snapshots(tx, row, phrase("have a disk added on LVM"))
+        row = get_vm_for_change(tx, self.vm)
+        number, pool = free_number(tx, row), pool_for_new_disk(tx, row, self.pool or disks_of(tx, self.vm)[0].pool)
         if replicas.uses_replicas(tx, self.vm):
             backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=self.size_gb * GIB)
             return tasks.start_task(tx, row, AddReplicatedDisk(number=number, backing=backing))
-        require_space(tx, row.node, pool.id, self.size_gb * GIB)
-        disk_format = default_format(pool.path)
-        disk = Disk(
-            vm=self.vm,
-            n=number,
-            pool=pool.id,
-            path=target_path(pool.path, self.vm, number, row.generation + 1, disk_format),
-            format=disk_format,
-            size_bytes=self.size_gb * GIB,
-            image="",
-            image_format="",
-            full_copy=True,
-        )
-        rows.insert_disk(tx, disk)
+        insert_empty_disk(tx, row, number, pool, self.size_gb * GIB)
         return tasks.start_task(tx, row, AttachDiskTask(number=number))
 
 
@@ -154,7 +171,7 @@ class GrowDiskTask(tasks.Task, frozen=True, kw_only=True):
     old_bytes: int
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        size = format_size(_get_disk(tx, vm, self.number).size_bytes)
+        size = format_size(get_disk(tx, vm, self.number).size_bytes)
         text = event_text("vm.disk-enlarged", name=vm.name, number=self.number, size=size)
         tx.event("vm.disk-enlarged", "vm", vm.id, text)
         return False
@@ -182,8 +199,8 @@ class GrowDisk(Command, frozen=True, kw_only=True):
     number: Number = 0
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = _get_vm(tx, self.vm)
-        disk, size_bytes = _get_disk(tx, row, self.number), self.size_gb * GIB
+        row = get_vm_for_change(tx, self.vm)
+        disk, size_bytes = get_disk(tx, row, self.number), self.size_gb * GIB
         if size_bytes < disk.size_bytes:
             detail = phrase(
                 "the disk has {size_bytes} and cannot be made smaller", size_bytes=format_size(disk.size_bytes)
@@ -207,7 +224,7 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     purge: bool
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        rows.release_disk(tx, vm, _get_disk(tx, vm, self.number), purge=self.purge)
+        rows.release_disk(tx, vm, get_disk(tx, vm, self.number), purge=self.purge)
         changed_disks.record_removed_disk(tx, vm.id, self.number)
         tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
         return True
@@ -227,15 +244,16 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
     examples=("girginosvm vm disk rm web01 --number 1",),
 )
 class DetachDisk(Command, frozen=True, kw_only=True):
-    """Unmount it in the guest first. `storage disk list` shows the disks that were kept."""
+    """Unmount it in the guest first. Its part of each snapshot goes with it. `storage disk list` shows the disks that
+    were kept, and `vm disk attach` gives one to a VM."""
 
     vm: VmRef
     number: Number
     purge: Annotated[bool, field("Also delete the disk, with all data on it.")] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = _get_vm(tx, self.vm)
-        if _get_disk(tx, row, self.number).n == 0:
+        row = get_vm_for_change(tx, self.vm)
+        if get_disk(tx, row, self.number).n == 0:
             hint = phrase("to replace it: girginosvm vm rebuild {name}", name=row.name)
             raise Conflict("disk-unsupported", phrase("the first disk of a VM cannot be removed"), hint=hint)
         task = RemoveReplicatedDisk if replicas.uses_replicas(tx, self.vm) else DetachDiskTask

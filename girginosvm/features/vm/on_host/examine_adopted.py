@@ -17,6 +17,8 @@ from girginosvm.features.vm.adopted_disks import AdoptedDisk, ReportAdoptedVm
 from girginosvm.features.vm.options import VmOptions
 from girginosvm.features.vm.records import Disk, disks_of, nics_of
 
+# A disk that was attached keeps the ID of its first VM, and its number there, in its name.
+_VOLUME_NAME: Final = re.compile(r"[0-9a-f-]{36}-\d+(?:-\d+)?")
 _SEED_SERIAL: Final = re.compile(rf"{SEED_SERIAL}(?:-(\d+))?")
 
 
@@ -59,8 +61,8 @@ async def _examine_disk(
     image = _image_of(context, chain[-1]) if chain else ""
     found = AdoptedDisk(number=disk.n, size_bytes=sizes.get(disk.path, 0), image=image)
     name = os.path.basename(disk.path).removesuffix(f".{disk.format}")
-    match = re.fullmatch(rf"{disk.vm}-(\d+)(?:-\d+)?", name)
-    if not match or not defined or defined.serial != f"{disk.vm[:8]}-{match[1]}" or len(chain) != bool(image):
+    match = re.fullmatch(rf"{disk.vm[:8]}-(\d+)", defined.serial if defined else "")
+    if not match or not _VOLUME_NAME.fullmatch(name) or len(chain) != bool(image):
         return found
     # A volume group also lists the volumes of its thin pools, so those come first.
     for pool in sorted(pools, key=lambda pool: pool_kind(pool.path) != "lvm-thin"):

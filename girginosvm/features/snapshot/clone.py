@@ -1,15 +1,17 @@
 """The command that clones a VM.
 
-The source gets a task that copies the disks, and the clone gets a task that waits for the copies.
+The source gets a task that copies the disks, and the clone gets a task that waits for the copies. A clone for
+another node is made here too, and then moves while it is off.
 """
 
+import contextlib
 from collections import Counter
 from typing import Annotated
 
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Conflict, ResourceExhausted
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
 from girginosvm.core.texts.messages import Message, event_text
@@ -19,12 +21,13 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
-from girginosvm.features.snapshot import legacy, service
+from girginosvm.features.snapshot import clone_targets, legacy, service
 from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
-from girginosvm.features.storage.space import with_space
+from girginosvm.features.storage.space import bytes_on_file_system, with_space
 from girginosvm.features.vm import rows, tasks
+from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Disk, Nic, Vm, disks_of, nics_of
@@ -45,7 +48,9 @@ class WaitForDisksTask(tasks.Task, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         tx.event("vm.cloned", "vm", vm.id, event_text("vm.cloned", name=vm.name, source=self.source))
-        return True
+        if target := clone_targets.find_target(tx, vm.id):
+            clone_targets.await_move(tx, vm, target)
+        return target is None
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
         rows.next_generation(tx, vm.id, doomed="purge")
@@ -90,18 +95,29 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
     audit="clone VM {vm} as {name}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 3),
     positionals=("name",),
-    examples=("girginosvm vm clone web01 web02", "girginosvm vm clone web01 test --snapshot pre-upgrade"),
+    examples=(
+        "girginosvm vm clone web01 web02",
+        "girginosvm vm clone web01 test --snapshot pre-upgrade",
+        "girginosvm vm clone web01 web03 --node node2 --pool fast",
+    ),
 )
 class CloneVm(Command, frozen=True, kw_only=True):
-    """The clone is on the same node, with full copies of the disks, the same firewall and new addresses. cloud-init
-    runs again in it. The source keeps running. Powering it off, or deleting one of the two, cancels the copy."""
+    """The clone has full copies of the disks, the same firewall and new addresses. cloud-init runs again in it. The
+    source keeps running. Powering it off, or deleting one of the two, cancels the copy. A clone for another node is
+    made on that of the source, and needs space there until it has moved."""
 
     vm: VmRef
     name: Annotated[Name, field("Name of the new VM.")]
     snapshot: Annotated[str, field("Snapshot to copy; empty: the present state.", max_length=63)] = ""
     start: Annotated[bool, field("Start the clone.")] = True
+    node: Annotated[
+        str, field("Node of the clone; empty: that of the source.", resource="node", max_length=253, since=2)
+    ] = ""
+    pool: Annotated[
+        str, field("Storage pool for all disks; empty: each keeps its pool.", resource="pool", max_length=63, since=2)
+    ] = ""
 
     def apply(self, tx: Tx) -> OperationStarted:
         source = tasks.get_own_vm(tx, self.vm)
@@ -118,30 +134,51 @@ class CloneVm(Command, frozen=True, kw_only=True):
         self._insert_clone(tx, source, clone, [disk for disk in disks_of(tx, self.vm) if disk.n not in later])
         task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)
         tasks.start_task(tx, source, task)
-        return tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
+        started = tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
+        if self._moves(source):
+            target = clone_targets.CloneTarget(
+                vm=clone, target=self.node, pool=self.pool, starts=self.start, operation=started.operation
+            )
+            clone_targets.store_target(tx, target)
+        return msgspec.structs.replace(started, node=self.node or source.node)
 
-    def _insert_clone(self, tx: Tx, source: Vm, clone: str, disks: list[Disk]) -> None:
-        pools, needs = _pools_of_copies(tx, disks), Counter[str]()
+    def _moves(self, source: Vm) -> bool:
+        return self.node not in ("", source.node)
+
+    def _place(self, tx: Tx, source: Vm, clone: str, disks: list[Disk]) -> dict[int, str]:
+        """Check that the clone fits its node. Returns the pool in which each disk is made, by its present number."""
+        pools = {number: self.pool or pool for number, pool in _pools_of_copies(tx, disks).items()}
+        needs = Counter[str]()
         for disk in disks:
             needs[pools[disk.n]] += disk.size_bytes
+        moves = self._moves(source)
         request = PlacementRequest(
             memory_bytes=source.memory_bytes,
             disk_bytes=needs.total(),
             pool=storage.get_pool(tx, disks[0].pool).name,
             firmware=source.firmware,
-            node=source.node,
+            node=self.node or source.node,
+            excluded=networks.nodes_without(tx, (nic.network for nic in nics_of(tx, self.vm))) if moves else {},
         )
-        options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
-        processor = processors.get_settings(tx, self.vm)
-        request = with_processor(tx, with_requirements(tx, request, options, demand), processor)
+        request = with_requirements(tx, request, get_options(tx, self.vm), pinnings.demand_of(tx, source))
+        request = with_processor(tx, request, processors.get_settings(tx, self.vm))
         save_placement(tx, clone, source.node, 1, nodes.place(tx, *with_space(tx, request, needs), {}).candidates)
+        if moves and self.pool:
+            return dict.fromkeys(pools, _pool_before_move(tx, source.node, self.pool, needs.total()))
+        for pool in needs if moves else ():
+            require_space(tx, source.node, pool, bytes_on_file_system(tx, source.node, pool, needs))
+        return pools
+
+    def _insert_clone(self, tx: Tx, source: Vm, clone: str, disks: list[Disk]) -> None:
+        pools = self._place(tx, source, clone, disks)
+        options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
         rows.insert_vm(
             tx,
             clone,
             name=self.name,
             generation=1,
-            power="on" if self.start else "off",
+            power="on" if self.start and not self._moves(source) else "off",
             ssh_keys=tuple(msgspec.json.decode(source.ssh_keys)),
             tags=tuple(msgspec.json.decode(source.tags)),
             created_at_ms=tx.log_time_ms,
@@ -178,6 +215,22 @@ class CloneVm(Command, frozen=True, kw_only=True):
         store_options(tx, clone, msgspec.structs.replace(kept, is_clone=bool(source.user_data)))
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)
+
+
+def _pool_before_move(tx: Tx, node: str, final: str, size_bytes: int) -> str:
+    """Return a pool on the node of the source for disks that go on to the pool ``final``, in the same format."""
+    wanted = storage.get_pool(tx, final)
+    for pool, path in tx.mapping("SELECT id, path FROM pool ORDER BY id <> ?, name", (final,)).items():
+        if default_format(path) == default_format(wanted.path):
+            with contextlib.suppress(ResourceExhausted):
+                require_space(tx, node, pool, size_bytes)
+                return str(pool)
+    detail = phrase(
+        "the clone is made on node {node} first, where no pool of the same kind as {pool} has room for it",
+        node=nodes.node_name(tx, node),
+        pool=wanted.name,
+    )
+    raise ResourceExhausted("pool-full", detail, hint="girginosvm storage pool list")
 
 
 @since(level=3, before=legacy.pools_of_copies)

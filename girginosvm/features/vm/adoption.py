@@ -75,7 +75,7 @@ def _restore_settings(tx: Tx, known: ExpectedVm, row: UnmanagedVm) -> None:
 class AdoptVm(Command, frozen=True, kw_only=True):
     """`vm list --foreign` shows the VMs that can be adopted. A running VM keeps running. Its disks stay where they are,
     outside all storage pools, and its interfaces get no anti-spoofing filter. Only girginosvm's metadata is added to
-    the libvirt domain.
+    the libvirt domain. `vm convert` makes it an ordinary VM later.
 
     A VM of this cluster that has returned with a lost node gets its addresses and its anti-spoofing filter back. If
     another VM has one of the addresses by now, the VM is not adopted. If girginosvm has created the VM, and the cluster

@@ -51,6 +51,8 @@ FEATURES: Final = (
     "reprotection",
     "replication_network",
     "disk_change",
+    "clone_move",
+    "conversion",
     "backup_destination",
     "vm_backup",
     "expected_vm",

@@ -242,6 +242,15 @@ class Volumes(Protocol):
         """Delete the volume, if it exists."""
         ...
 
+    async def copy(self, source: DiskSpec, target: DiskSpec, size_bytes: int) -> None:
+        """Copy the first ``size_bytes`` of a disk that no guest has open, and flush them. The source is only read, and
+        may be outside all pools. The target is a new volume or replicated disk, or has a part of the same copy."""
+        ...
+
+    async def remove_snapshots(self, path: str) -> None:
+        """Delete all snapshots inside a qcow2 file that no guest has open."""
+        ...
+
     async def backing_chain(self, path: str) -> tuple[str, ...]:
         """Return the files that a qcow2 disk is based on, the nearest first; none for a missing disk. It may be outside
         all pools."""

@@ -16,6 +16,7 @@ from girginosvm.state.schema_changes import SchemaChanges
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
 SINGLE_NODE_FILES = (
+    "attachment_handlers.py",
     "attempt.py",
     "bookings.py",
     "bundles.py",

@@ -140,6 +140,10 @@ CREATE TABLE center_challenge_found (
 CREATE TABLE center_found (
   node TEXT PRIMARY KEY, bind TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE clone_target (
+  vm TEXT PRIMARY KEY, target TEXT NOT NULL, pool TEXT NOT NULL, starts INTEGER NOT NULL, operation TEXT NOT NULL,
+  generation INTEGER NOT NULL, migration TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;

@@ -358,7 +358,9 @@ def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: N
         visit(page, f"machines/{vm}/{tab}")
         expect(page.locator("#detail [aria-current]")).to_have_text(tab.title())
         expect(page.locator(".detail-body")).to_contain_text("This VM was adopted")
-        expect(page.locator(".detail-body").get_by_role("button", name="…")).to_have_count(0)
+        expect(page.locator(".detail-body").get_by_role("button", name="…")).to_have_text(
+            ["Convert…"] * (tab == "disks")
+        )
     button(page, "Edit…").click()
     expect(page.locator("dialog .row > label")).to_have_text(
         ["Name", "Project", "Anti-affinity group", "Tags", "Notes", "External ID"]

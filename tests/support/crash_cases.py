@@ -238,6 +238,15 @@ def expect(content: str, *snapshots: str) -> Callable[[Node, Any], None]:
     return check
 
 
+def create_vm_and_retained_disk(node: Node) -> tuple[str, str]:
+    wait_for_success(node, node.call("DELETE", f"/v1/vms/{create_stopped_vm(node)}"))
+    return create_running_vm(node), node.call("GET", "/v1/disks")["items"][0]["id"]
+
+
+def attach_disk(**body: str) -> Callable[[Node, str, Any], Any]:
+    return lambda node, key, ids: node.call("POST", f"/v1/vms/{ids[0]}/disks/attach", {"disk": ids[1], **body}, key=key)
+
+
 def clone_vm(node: Node, key: str, prepared: Any) -> Any:
     return node.call("POST", f"/v1/vms/{prepared}/clone", {"name": f"of-{prepared}"}, key=key) | {"source": prepared}
 
@@ -291,6 +300,8 @@ CRASH_CASES = (
         create_running_vm,
         expect(""),
     ),
+    CrashCase("disk attach", "agent/volumes.remove_snapshots", attach_disk(), create_vm_and_retained_disk, expect("")),
+    CrashCase("disk copy", "agent/volumes.copy", attach_disk(pool="default"), create_vm_and_retained_disk, expect("")),
     CrashCase(
         "disk resize",
         "agent/devices.grow_disk",

@@ -69,6 +69,7 @@ from tests.support.recorded_alerts import record_alerts
 from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_customers import record_customers
+from tests.support.recorded_disk_owners import record_disk_owners
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
@@ -108,6 +109,7 @@ def record_log(engine: Engine) -> None:
         record_racks,
         record_migrations,
         record_unmanaged_vms,
+        record_disk_owners,
         record_vm_changes,
         record_guest_probes,
         record_scripts,

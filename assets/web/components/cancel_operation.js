@@ -9,6 +9,8 @@ import { writeButton } from "./write_buttons.js";
 const CANCELLABLE = new Set([
   "vm.clone",
   "vm.copy",
+  "vm.convert",
+  "vm.disk-attach",
   "vm.disk-add",
   "vm.rebuild",
   "vm.snapshot",

@@ -68,12 +68,25 @@ def dry_run(invocations: Sequence[Invocation], client: Client, console: Console)
         value = _fetch_preview(invocation, client)
         if first.command["name"] == "vm delete" and first.is_table and isinstance(value, dict):
             console.print_line(_describe_deletion(invocation, value))
+        elif first.command["name"] == "vm convert" and first.is_table:
+            for change in value["changes"]:
+                console.print_line(change)
+            _warn_of_refusal(invocation, value, console)
         elif value is not None:
             console.print_result(value, invocation)
+            if note := _snapshot_note(invocation, value):
+                console.print_message(note)
             _warn_of_refusal(invocation, value, console)
     names = [str(value) for invocation in invocations for value in invocation.positional_values.values()]
     console.print_message(f"dry run: {_command_line(first, console.prog, names)}: nothing was changed")
     return 0
+
+
+def _snapshot_note(invocation: Invocation, vm: Any) -> str:
+    """Return what `vm disk rm` does to the snapshots of a VM that has some, or else an empty string."""
+    if invocation.command["name"] != "vm disk rm" or not vm.get("snapshots"):
+        return ""
+    return "The disk's part of each snapshot goes with it: no revert brings the disk or its earlier data back."
 
 
 def _warn_of_refusal(invocation: Invocation, preview: Any, console: Console) -> None:
@@ -120,8 +133,13 @@ def _ask(invocations: Sequence[Invocation], client: Client, console: Console) ->
     question = _short_question(invocations[0], previews)
     if not question:
         for preview in previews:
-            output.write(preview, "table", console.stderr)
+            if invocations[0].command["name"] == "vm convert":
+                console.stderr.writelines(f"{output.escape_control_characters(line)}\n" for line in preview["changes"])
+            else:
+                output.write(preview, "table", console.stderr)
             console.stderr.write("\n")
+            if note := _snapshot_note(invocations[0], preview):
+                console.stderr.write(f"{note}\n")
         names = [str(value) for invocation in invocations for value in invocation.positional_values.values()]
         command_line = _command_line(invocations[0], console.prog, names)
         question = f"{invocations[0].command['summary']}: {command_line}. Continue?"

@@ -171,7 +171,9 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         for vm in (get_vm(tx, vm, allow_deleting=False) for vm in self.vms or ()):
             if vm.adopted:
                 raise Conflict(
-                    "vm-adopted", phrase("VM {name} was adopted: girginosvm does not back it up", name=vm.name)
+                    "vm-adopted",
+                    phrase("VM {name} was adopted: girginosvm does not back it up", name=vm.name),
+                    hint=f"girginosvm vm convert {vm.name}",
                 )
         center = selection.center if self.center is None else self.center
         if (self.all_vms, self.projects, self.tags, self.vms) != (None,) * 4:

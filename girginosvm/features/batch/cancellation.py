@@ -14,7 +14,7 @@ from girginosvm.features.vm import tasks
 from girginosvm.features.vm_backup import runs as backup_runs
 from girginosvm.state.tx import Tx
 
-_MIGRATIONS: Final = frozenset({"vm.migrate", "vm.move-disks", "vm.replicate", "vm.unreplicate"})
+_MIGRATIONS: Final = frozenset({"vm.clone", "vm.migrate", "vm.move-disks", "vm.replicate", "vm.unreplicate"})
 # Requests that are part of the desired state are ended by another request.
 _OTHER_COMMANDS: Final = {
     "vm.create": "girginosvm vm delete {name} --force --purge",
@@ -72,8 +72,9 @@ def _running_parts(tx: Tx, batch: str) -> list[Operation]:
 def _cancel(tx: Tx, row: Operation) -> bool:
     """Let a node stop the work of an operation. Returns whether it will."""
     is_migration = row.kind in _MIGRATIONS and row.state == "running"
-    if is_migration and tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row.subject_id,)):
-        CancelMigration(vm=row.subject_id).apply(tx)
+    vm = row.subject_id.removesuffix("/clone")
+    if is_migration and tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (vm,)):
+        CancelMigration(vm=vm).apply(tx)
         return True
     if row.kind == backup_runs.KIND and row.state == "running":
         return backup_runs.cancel_by_user(tx, row.subject_id.partition("/")[0])

@@ -35,7 +35,7 @@ def get_firewall(db: Database, vm: str) -> VmFirewall:
             "VM {vm_name} cannot have a firewall: it was adopted, and its interfaces are in no network",
             vm_name=firewall.vm_name,
         )
-        raise Conflict("firewall-unsupported", detail)
+        raise Conflict("firewall-unsupported", detail, hint=f"girginosvm vm convert {firewall.vm_name}")
     return firewall
 
 

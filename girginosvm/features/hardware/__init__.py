@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.hardware import commands, disks, interfaces
+from girginosvm.features.hardware import attachment, commands, disks, interfaces
 
 
 def _handlers() -> dict[Any, Any]:
@@ -17,6 +17,8 @@ MANIFEST: Final = Feature(
     actions=(
         commands.ChangeVm,
         disks.AddDisk,
+        attachment.AttachDisk,
+        attachment.ReportDiskCopied,
         disks.GrowDisk,
         disks.DetachDisk,
         interfaces.AddInterface,
@@ -31,6 +33,8 @@ MANIFEST: Final = Feature(
         "vm.nic-remove-asked": "removal of an interface from VM {name} was requested",
         "vm.changed": "settings of VM {name} were changed: {what}",
         "vm.disk-added": "VM {name} got disk {number} with {size}",
+        "vm.disk-attach-asked": "a retained disk for VM {name} was requested",
+        "vm.disk-attached": "VM {name} got the retained disk {path} as disk {number}",
         "vm.disk-enlarged": "disk {number} of VM {name} was enlarged to {size}",
         "vm.disk-removed": "disk {number} was removed from VM {name}",
         "vm.interface-added": "VM {name} got the interface {mac}",

@@ -13,6 +13,7 @@ from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.disk_change.handlers import wait_for_image_on_standby
+from girginosvm.features.hardware import attachment_handlers
 from girginosvm.features.hardware.commands import ApplyOptions
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
@@ -116,6 +117,7 @@ async def _detach_interface(work: TaskContext, task: DetachInterfaceTask) -> Non
 HANDLERS: Final[dict[type, object]] = {
     ApplyOptions: TaskHandler(_apply_options, undo=_restore_options),
     AttachDiskTask: TaskHandler(_attach_disk, has_taken_effect=_has_disk, undo=_remove_new_disk),
+    **attachment_handlers.HANDLERS,
     GrowDiskTask: TaskHandler(_grow_disk, has_taken_effect=_has_grown),
     DetachDiskTask: TaskHandler(_detach_disk),
     AttachInterfaceTask: TaskHandler(_attach_interface, has_taken_effect=_has_interface),

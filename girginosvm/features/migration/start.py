@@ -104,6 +104,7 @@ def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
             phrase(
                 "cannot migrate VM {name}: it was adopted, and its disks are outside all storage pools", name=row.name
             ),
+            hint=f"girginosvm vm convert {row.name}",
         )
     if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
         require_no_snapshots(db, row, phrase("move to LVM"))

@@ -43,7 +43,9 @@ class Lease(msgspec.Struct, frozen=True):
     mtu: int
 
 
-def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: str = "", address6: str = "") -> Lease:
+def lease(
+    tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: str = "", address6: str = "", mac: str = ""
+) -> Lease:
     """Assign a MAC address, and the requested addresses, or those of a network that have been free longest."""
     network = get_network(tx, network_id)
     if network.project not in ("", project):
@@ -54,7 +56,7 @@ def lease(tx: Tx, network_id: str, *, vm: str, nic: int, project: str, address: 
             other_project=project,
         )
         raise Invalid("network-invalid", detail, errors=(field_error("/network", detail),))
-    mac = _mac(tx, vm, nic)
+    mac = mac or _mac(tx, vm, nic)
     text = ""
     if network.cidr:
         number = _check_requested_address(tx, network, address) if address else _longest_free_address(tx, network)

@@ -11,6 +11,7 @@ from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.disks import disks_of, request_iso
 from girginosvm.features.replica.replacement import mark_diverged, replaced_nodes
 from girginosvm.features.storage import service as storage
+from girginosvm.features.storage.held_disks import holder_of
 from girginosvm.features.storage.records import find_retained_disk_at
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -54,9 +55,9 @@ def _disks(db: Database, vm: str) -> tuple[CopiedDisk, ...]:
 
 
 def is_retained(db: Database, node: str, copy: ReturningCopy) -> bool:
-    """Return whether all volumes of a copy are retained disks that no user has asked to delete."""
+    """Return whether all volumes of a copy are retained disks that no user has asked to delete or attach."""
     disks = [find_retained_disk_at(db, node, disk.backing) for disk in copy.disks]
-    return all(disk is not None and not disk.deleting for disk in disks)
+    return all(disk is not None and not disk.deleting and not holder_of(db, disk) for disk in disks)
 
 
 def attach(tx: Tx, node: str, copy: ReturningCopy) -> bool:

@@ -78,7 +78,9 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
             raise _invalid("/keep", phrase("--keep is for snapshots only"))
         if self.what == "snapshot" and (row.adopted or not supports_snapshots(tx, self.vm)):
             raise Conflict(
-                "snapshot-unsupported", phrase("the disks of VM {name} cannot have snapshots", name=row.name)
+                "snapshot-unsupported",
+                phrase("the disks of VM {name} cannot have snapshots", name=row.name),
+                hint=f"girginosvm vm convert {row.name}" if row.adopted else "",
             )
         if len(service.schedules_of(tx, self.vm)) >= MAX_SCHEDULES:
             raise _invalid(

@@ -25,6 +25,8 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
+        # The move of a clone fails if its node or its pool is gone.
+        Holding("clone_target", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
         # Snapshots are in the pool and on the node of their VM's disks.
         Holding("snapshot", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=BY_COMMAND, move=Keep()),
         Holding("snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy()),

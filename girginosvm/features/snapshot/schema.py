@@ -71,4 +71,14 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(
+        5,
+        """
+CREATE TABLE clone_target (
+  vm TEXT PRIMARY KEY, target TEXT NOT NULL, pool TEXT NOT NULL, starts INTEGER NOT NULL, operation TEXT NOT NULL,
+  generation INTEGER NOT NULL, migration TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

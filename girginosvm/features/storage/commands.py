@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.storage import legacy
+from girginosvm.features.storage.held_disks import require_not_held
 from girginosvm.features.storage.records import (
     Pool,
     RetainedDisk,
@@ -159,8 +160,8 @@ class RemovePool(Command, frozen=True, kw_only=True):
         return {"pool": self.pool}
 
 
-def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
-    """Return a retained disk. Raises NotFound if there is none, and Conflict if it is being deleted."""
+def get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
+    """Return a retained disk. Raises NotFound if there is none, and Conflict if it is being deleted or copied."""
     row = find_retained_disk(tx, disk)
     if row is None:
         raise NotFound(
@@ -173,6 +174,7 @@ def _get_retained_disk(tx: Tx, disk: str) -> RetainedDisk:
             "disk-deleting",
             phrase("{path} is already being deleted on {node}", path=row.path, node=nodes.node_name(tx, row.node)),
         )
+    require_not_held(tx, row)
     return row
 
 
@@ -193,7 +195,7 @@ class ForgetDisk(Command, frozen=True, kw_only=True):
     disk: Annotated[str, field("Retained disk, by ID or path.", resource="disk", max_length=400)]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = _get_retained_disk(tx, self.disk)
+        row = get_retained_disk(tx, self.disk)
         tx.execute("DELETE FROM disk_kept WHERE id = ?", (self.disk,))
         _withhold_space(tx, row)
         tx.event("disk.forgotten", "disk", self.disk, event_text("disk.forgotten", path=row.path, name=row.vm_name))
@@ -231,7 +233,7 @@ class DeleteDisk(Command, frozen=True, kw_only=True):
     disk: Annotated[str, field("Retained disk, by ID or path.", resource="disk", max_length=400)]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        row = _get_retained_disk(tx, self.disk)
+        row = get_retained_disk(tx, self.disk)
         if not row.pool:
             raise SafetyCheckFailed(
                 "disk-outside-pools",

@@ -11,6 +11,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.storage import legacy
+from girginosvm.features.storage.held_disks import HOLDER_SQL
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -63,6 +64,7 @@ def expired_disks(db: Database, node: str, now_ms: int) -> dict[str, str]:
         return {}
     return db.mapping(
         "SELECT id, path FROM disk_kept WHERE node = ? AND purge_at_ms > 0 AND purge_at_ms <= ? AND NOT deleting "
+        f"AND NOT EXISTS ({HOLDER_SQL}) "
         "AND pool <> '' AND NOT EXISTS (SELECT 1 FROM vm_disk d JOIN vm ON vm.id = d.vm "
         "WHERE d.path = disk_kept.path AND vm.node = disk_kept.node) ORDER BY id LIMIT 100",
         (node, now_ms),

@@ -105,6 +105,12 @@ def remove_retained_disk(tx: Tx, node: str, path: str) -> RetainedDisk | None:
     return row
 
 
+def put_back(tx: Tx, disk: RetainedDisk) -> None:
+    """List a disk again as it was before ``remove_retained_disk``. Its project may have been deleted since."""
+    project = tx.value("SELECT name FROM project WHERE name = ?", (disk.project,)) or ""
+    tx.insert("disk_kept", created_index=tx.index, **msgspec.to_builtins(disk) | {"project": project})
+
+
 class PoolReport(Record, frozen=True):
     """A node's last report on a pool."""
 

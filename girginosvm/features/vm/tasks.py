@@ -134,7 +134,7 @@ def get_own_vm(tx: Tx, vm: str) -> Vm:
     row = get_idle_vm(tx, vm)
     if row.adopted:
         detail = phrase("VM {name} was adopted: girginosvm does not change its disks and devices", name=row.name)
-        raise Conflict("vm-adopted", detail, hint=phrase("change it with virsh on its host"))
+        raise Conflict("vm-adopted", detail, hint=f"girginosvm vm convert {row.name}")
     if not tx.one("SELECT 1 FROM vm_found WHERE vm = ? AND generation > 0", (vm,)):
         hint = phrase("girginosvm vm show {name} says why", name=row.name)
         raise Conflict("vm-busy", phrase("VM {name} has not been created on its node yet", name=row.name), hint=hint)

@@ -56,7 +56,7 @@ def request_backup(
     get_destination(tx, destination)
     if row.adopted:
         detail = phrase("VM {name} was adopted: girginosvm does not back it up", name=row.name)
-        raise Conflict("vm-adopted", detail)
+        raise Conflict("vm-adopted", detail, hint=f"girginosvm vm convert {row.name}")
     if sum(disk.size_bytes for disk in disks_of(tx, vm)) > MAX_DISKS_TIB * 1024 * GIB:
         detail = phrase("cannot back up VM {name}: its disks exceed {limit} TiB", name=row.name, limit=MAX_DISKS_TIB)
         raise Conflict("disk-unsupported", detail)

@@ -18,7 +18,7 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
-from girginosvm.hypervisor.fake.pools import FakePlaces, is_hidden
+from girginosvm.hypervisor.fake.pools import FakePlaces, is_hidden, require_visible
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.storage.known_pools import KnownPools
 
@@ -141,6 +141,28 @@ class FakeVolumes:
             if path in self._state.section(section):
                 with self._state.edit(section) as data:
                     data.pop(path, None)
+
+    async def copy(self, source: DiskSpec, target: DiskSpec, size_bytes: int) -> None:
+        await self._state.apply_faults("volumes.copy")
+        require_visible(self._state, source.path, target.path)
+        guests = filter(None, (record.get("live") for record in self._state.section("domains").values()))
+        if any(disk["path"] in (source.path, target.path) for guest in guests for disk in guest["disks"]):
+            raise HostError("program-failed", 'qemu-img failed: Failed to get shared "write" lock')
+        if not target.path.startswith("/dev/drbd") and self._state.section("volumes").get(target.path, 0) < size_bytes:
+            raise HostError("program-failed", f"qemu-img failed: {target.path} is missing or too small")
+        self._copy_content(source.path, target.path)
+
+    def _copy_content(self, source: str, target: str) -> None:
+        with self._state.edit("contents") as contents:
+            contents[target] = contents.get(source, "")
+
+    async def remove_snapshots(self, path: str) -> None:
+        await self._state.apply_faults("volumes.remove_snapshots")
+        require_visible(self._state, path)
+        with self._state.edit("snapshots") as snapshots:
+            for snapshot, contents in list(snapshots.items()):
+                if contents.pop(path, None) is not None and not contents:
+                    del snapshots[snapshot]
 
     async def backing_chain(self, path: str) -> tuple[str, ...]:
         await self._state.apply_faults("volumes.backing_chain")

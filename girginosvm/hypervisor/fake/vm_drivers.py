@@ -62,6 +62,7 @@ class FakeDevices:
             secure_boot=guest.has_secure_boot,
             tpm=guest.has_tpm,
             has_extras=guest.is_pinned,
+            data_targets=tuple(disk.target for disk in domain.disks if not disk.read_only),
         )
 
     async def avoid_cpus(self, vm: str, cpus: frozenset[int]) -> None:

@@ -9,11 +9,13 @@ from typing import Any, Final
 from xml.etree import ElementTree as ET
 
 import libvirt
+from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
+from girginosvm.hypervisor.foreign_definition import data_targets, find_losses, find_obstacles
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.definition_settings import read_definition
 from girginosvm.hypervisor.libvirt.domain_xml import disk_limits, domain_xml, network_limit, set_disk_path, source_path
@@ -62,7 +64,7 @@ class LibvirtDevices:
         """See ``Devices``."""
 
         def read(connection: Any) -> Definition:
-            return read_definition(require_domain(connection, vm).XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
+            return _read_definition(require_domain(connection, vm))
 
         return await self._connection.call(f"reading the definition of {vm}", read)
 
@@ -79,6 +81,24 @@ async def grow_file(disk: DiskSpec, size_bytes: int) -> None:
         raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
     if present_bytes < size_bytes:
         await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
+
+
+def _read_definition(domain: Any) -> Definition:
+    text = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE)
+    root = ET.fromstring(text)
+    obstacles = find_obstacles(
+        root,
+        has_autostart=bool(domain.autostart()),
+        has_saved_memory=bool(domain.hasManagedSaveImage()),
+        has_snapshots=bool(domain.snapshotNum()),
+    )
+    return replace(
+        read_definition(text),
+        text=text,
+        data_targets=data_targets(root),
+        losses=tuple(find_losses(root)),
+        obstacles=tuple(obstacles),
+    )
 
 
 def _avoid_cpus(connection: Any, vm: str, cpus: frozenset[int]) -> None:

@@ -12,6 +12,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
+from girginosvm.hypervisor.storage import disk_reuse
 from girginosvm.hypervisor.storage.backing_chain import read_chain
 from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 from girginosvm.hypervisor.storage.known_pools import KnownPools
@@ -74,6 +75,14 @@ class HostVolumes:
         await self._known.require(os.path.dirname(path))
         await self._driver(path).remove(path)
         await self._known.require(os.path.dirname(path))
+
+    async def copy(self, source: DiskSpec, target: DiskSpec, size_bytes: int) -> None:
+        """See ``Volumes``. qemu-img creates no file, so it fails by itself while a pool is not mounted."""
+        await disk_reuse.copy(source, target, size_bytes)
+
+    async def remove_snapshots(self, path: str) -> None:
+        """See ``Volumes``."""
+        await disk_reuse.remove_snapshots(path)
 
     async def backing_chain(self, path: str) -> tuple[str, ...]:
         """See ``Volumes``."""

@@ -23,7 +23,7 @@ _EITHER = (False, True)
 # The work goes on after `operation fail`. For these, the lists still show whether it has ended.
 _SHORT_OPERATIONS = ("vm.create", "vm.start", "vm.stop", "vm.reboot", "firewall.set")
 _LONG_OPERATIONS = ("vm.clone", "vm.copy", "vm.disk-add", "vm.rebuild", "vm.snapshot", "vm.set", "vm.migrate")
-_LONG_OPERATIONS += ("vm.restore",)
+_LONG_OPERATIONS += ("vm.restore", "vm.disk-attach", "vm.convert")
 _RULES = [{"protocol": "tcp", "ports": "22"}]
 
 
@@ -78,6 +78,15 @@ def _grow_disk(c):
 def _detach_disk(c):
     vm = c.vm(lambda vm: len(vm.disks) > 1)
     return {"vm": vm.name, "number": c.one(*vm.disks[1:]).number, "purge": c.chance()}
+
+
+def _attach_disk(c):
+    disk = c.item("ListDisks", lambda disk: disk.id in c.checked_disks and disk.pool)
+    return {"vm": c.vm(lambda vm: vm.node == disk.node).name, "disk": disk.id} | c.one({}, {"pool": c.pool()})
+
+
+def _convert_vm(c):
+    return {"vm": c.vm(lambda vm: vm.adopted and not runs(c, vm)).name, "pool": c.pool(), "confirm": True}
 
 
 def _remove_interface(c):
@@ -247,16 +256,18 @@ COMMANDS = {
     "RebootVm": (2, _of_vm(runs, force=_EITHER)),
     "DestroyVm": (2, _of_vm(purge=_EITHER, force=(True, True, False))),
     "AdoptVm": (6, lambda c: {"vm": c.item("ListVms", lambda vm: not vm.ours, foreign=True).id}),
+    "ConvertVm": (20, _convert_vm),
     "ChangeVm": (5, _change_vm),
     "AddDisk": (3, lambda c: _of_vm(has_changeable_disks, size_gb=(1, 5, 500))(c) | c.one({}, {"pool": c.pool()})),
     "GrowDisk": (2, _grow_disk),
+    "AttachDisk": (6, _attach_disk),
     "DetachDisk": (3, _detach_disk),
     "AddInterface": (2, lambda c: _of_vm(is_own)(c) | {"network": c.network()}),
     "RemoveInterface": (3, _remove_interface),
     "CreateSnapshot": (3, lambda c: _of_vm(can_have_snapshots, memory=_EITHER)(c) | {"name": c.name("snap")}),
     "RevertSnapshot": (4, _of_snapshot),
     "DeleteSnapshot": (4, _of_snapshot),
-    "CloneVm": (3, _clone_vm),
+    "CloneVm": (3, lambda c: _clone_vm(c) | c.one({}, {"node": c.node()}) | c.one({}, {}, {"pool": c.pool()})),
     "RebuildVm": (2, lambda c: _of_vm(has_changeable_disks, purge=_EITHER)(c) | {"image": c.image(), "confirm": True}),
     "SetUserData": (1, _of_vm(is_own, user_data=("#cloud-config\npackages: [git]\n",))),
     "ResetNetwork": (1, _of_vm(is_own, snapshot=_EITHER)),

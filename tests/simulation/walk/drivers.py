@@ -21,7 +21,7 @@ from tests.simulation.walk.loop import require_alive
 
 _READS = ("observe", "facts", "uses", "problem", "addresses", "sizes")
 _REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
-_COPIES = ("send", "copy_disks", "export", "receive")
+_COPIES = ("send", "copy_disks", "volumes.copy", "export", "receive")
 
 
 class HostState(MemoryState):
@@ -57,6 +57,18 @@ class Domains(FakeDomains):
 
 class Volumes(FakeVolumes):
     """The section ``full_pools`` has the pools without space, and ``bases`` the image of each linked clone."""
+
+    def __init__(self, host):
+        super().__init__(host.state)
+        self._host = host
+
+    def _copy_content(self, source, target):
+        try:
+            if None in (self._host.read(source), self._host.read(target)):
+                raise FileNotFoundError(source)
+            self._host.write(target, self._host.read(source))
+        except OSError as error:
+            raise HostError("program-failed", str(error)) from error
 
     async def facts(self, path):
         facts = await super().facts(path)

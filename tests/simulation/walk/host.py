@@ -34,7 +34,7 @@ class Host:
         self.settings = Settings(root=self.root, fake_host=True)
         self.settings.path("images").mkdir(parents=True)
         self.state = state = drivers.HostState(self.root, world.timing, kill_agent)
-        self.domains, self.volumes = drivers.Domains(state), drivers.Volumes(state)
+        self.domains, self.volumes = drivers.Domains(state), drivers.Volumes(self)
         self.replicas, self.snapshots = drivers.Replicas(state), drivers.Snapshots(self)
         self.images, self.seeds = drivers.Images(state), drivers.Seeds(state)
         self.bridges, self.filter, self.facts = FakeBridges(state), FakeFilter(state), FakeFacts(state)

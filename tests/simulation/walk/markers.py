@@ -14,6 +14,7 @@ _CHANGES = {
     "RebuildVm": "vm.rebuilt",
     "RestoreBackup": "vm.restored",
     "DetachDisk": "vm.disk-removed",
+    "AttachDisk": "vm.disk-attached",
     "DestroyVm": "vm.destroying",
 }
 _COPIES = ("CreateSnapshot", "CloneVm")
@@ -111,6 +112,10 @@ class Markers:
             kept = {number: state.get(number, _BLANK) for number in fields["later"]}
             saved = self._snapshot(vm, fields["snapshot"])
             self._set(vm.id, {disk.number: saved.get(disk.number, _BLANK) for disk in vm.disks} | kept)
+            return []
+        if command == "AttachDisk":
+            number = min(set(range(len(vm.disks) + 1)) - {disk.number for disk in vm.disks})
+            self._set(vm.id, state | {number: {self._retained.pop((vm.node, fields["retained"].path))}})
             return []
         if command == "RestoreBackup":
             saved = fields["disks"].items()

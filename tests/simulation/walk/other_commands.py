@@ -5,6 +5,7 @@ SENT_BY_NODES = {
     *("FoundCluster", "DescribeMember", "RecordJoinToken", "AdmitMember", "BringVm", "ImportDisk", "ReportAway"),
     *("ReportNode", "ReportProcessor", "ReportPool", "ReportDisk", "RecordImage", "ReportImage"),
     "ReportUefiVariables",
+    *("ReportDiskCopied", "AdvanceClone", "BookConversion", "CommitConversion"),
     *("ReportVm", "ReportForeign", "ReportAdoptedVm", "ReportTask", "RunSchedule"),
     "ReportAcceptance",
     *("ReportFirewalls", "ReportAnnouncement"),

@@ -30,8 +30,8 @@ class Work(NamedTuple):
         *preparation, (action, fields) = self.steps
         for each, its_fields in preparation:
             await step(run, each, **its_fields)
-        if action == "DeleteDisk":
-            fields = {"disk": run.cluster.list("ListDisks")[0].id}
+        if action in ("DeleteDisk", "AttachDisk"):
+            fields = fields | {"disk": run.cluster.list("ListDisks")[0].id}
         if action == "RestoreBackup":
             fields = fields | {"backup": run.cluster.list("ListVmBackups")[0].id}
         assert await run.do(action, **fields) == ""
@@ -66,6 +66,8 @@ WORK = {
     "new disk": _work(_DISK, needs="big"),
     "larger disk": _work(_web("GrowDisk", size_gb=15)),
     "removal of a disk": _work(_DISK, _web("DetachDisk", number=1, purge=True), needs="big"),
+    "attachment": _work(_DISK, _web("DetachDisk", number=1), _web("AttachDisk"), needs="big"),
+    "attachment of a copy": _work(_DISK, _web("DetachDisk", number=1), _web("AttachDisk", pool="default"), needs="big"),
     "deletion of a retained disk": _work(_DISK, _web("DetachDisk", number=1), ("DeleteDisk", {}), needs="big"),
     "new interface": _work(_web("AddInterface", network="private"), needs="private"),
     "removal of an interface": _work(

@@ -219,6 +219,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "reprotection",
             "replication-address",
             "disk-change",
+            "clone-move",
             "waiting-copies",
             "vm_restore",
             "backup_check",

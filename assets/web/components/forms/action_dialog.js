@@ -11,13 +11,14 @@ import { form } from "./form.js";
  * command line. `formOptions`: as in `form`. `adjust(values)`: the values to send. `isReady(values)`:
  * whether they change something. `done(answer, values)` is called after the request. `alsoWatch`: a list in the store
  * that the notes and `isReady` depend on. `extraFields`: schemas of fields that the action does not have. They
- * are not in the body; `why` goes to the event log. `others` are those of `confirm`.
+ * are not in the body; `why` goes to the event log. `details`: elements below `text`. `others` are those of `confirm`.
  */
 export async function actionDialog({
   action,
   fixed,
   shown = {},
   text,
+  details = [],
   formOptions = {},
   adjust = (values) => values,
   isReady = () => true,
@@ -38,7 +39,7 @@ export async function actionDialog({
   const bodyOf = (values) => Object.fromEntries(Object.entries(values).filter(([name]) => isInBody(name)));
   const schemas = { ...schema.properties, ...fields.schemas };
   const { box, updateButton } = confirm({
-    body: [text && h("p", {}, text), fields.element],
+    body: [text && h("p", {}, text), ...details, fields.element],
     wide: "with-form",
     equivalent: () => ({
       line: commandText(definition, { ...readValues(), ...shown }, schemas),

@@ -121,7 +121,14 @@ export function cloneVm(vm, snapshot = "") {
   vmDialog(vm, "CloneVm", snapshot ? "clone-snapshot" : "clone", {
     words: { snapshot },
     fixed: snapshot ? { snapshot } : {},
-    formOptions: { without: ["snapshot"], overrides: { name: described("name", "clone-name") } },
+    formOptions: {
+      without: ["snapshot"],
+      overrides: {
+        name: described("name", "clone-name"),
+        node: { "x-form": { empty: "clone.as-source", hint: "clone-node" } },
+        pool: { "x-form": { empty: "clone.as-source", hint: "convert-pool" } },
+      },
+    },
     done(answer, { name }) {
       reloadSoon("vms");
       operationToast(answer.operation, t("said.create", { name }));

@@ -30,6 +30,7 @@ import {
   removeInterfaceButton,
   resetNetworkButton,
 } from "./vm_devices.js";
+import { attachDiskButton, convertButton } from "./vm_existing_disks.js";
 
 /** Where a VM moves, and how far the copy is. */
 function migrationLine(migration) {
@@ -238,11 +239,12 @@ export function disksTab(vm, details) {
       !vm.adopted && isReplicatedOnLvm(disk) && h("p", { class: "muted small pad" }, t("blocked.lvm")),
     ),
   );
-  if (vm.adopted) return [...disks, adoptedNote()];
+  if (vm.adopted) return [...disks, adoptedNote(), h("div", {}, convertButton(vm))];
   const copies = details.tpm ? h("p", { class: "muted" }, t("tpm.not-replicated")) : replicaSection(vm);
-  const add = addDiskButton(vm);
-  if (rowsOf("replicas").has(vm.id)) return [copies, ...disks, add && h("div", {}, add)];
-  return [vm.snapshots > 0 && add && snapshotsNote(vm), ...disks, add && h("div", {}, add), copies];
+  const buttons = [addDiskButton(vm), attachDiskButton(vm)].filter(Boolean);
+  const add = buttons.length > 0 && h("div", { class: "btns" }, buttons);
+  if (rowsOf("replicas").has(vm.id)) return [copies, ...disks, add];
+  return [vm.snapshots > 0 && add && snapshotsNote(vm), ...disks, add, copies];
 }
 
 /** What the snapshots of a VM mean for changes of its disks. */

@@ -27,10 +27,14 @@ _MAX_FULL_COPIES: Final = 2
 _EXAMINE_TIMEOUT_S: Final = 5.0
 
 
+def disk_target(number: int) -> str:
+    """Return the device name of a disk. It skips ``vdb``, which belongs to the cloud-init seed."""
+    return f"vd{chr(ord('b') + number)}" if number else "vda"
+
+
 def disk_spec(vm: DesiredVm, disk: DesiredDisk) -> DiskSpec:
-    """Describe a disk for libvirt. Its device name skips ``vdb``, which belongs to the cloud-init seed."""
-    letter = chr(ord("b") + disk.number) if disk.number else "a"
-    return DiskSpec(disk.path, disk.format, f"vd{letter}", serial=vm.disk_serial(disk))
+    """Describe a disk for libvirt."""
+    return DiskSpec(disk.path, disk.format, disk_target(disk.number), serial=vm.disk_serial(disk))
 
 
 class StepExecutor:

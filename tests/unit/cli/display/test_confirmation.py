@@ -174,10 +174,11 @@ def test_commands_with_preview_need_confirmation_in_script(
 def test_every_destructive_command_has_preview(
     agent: Any, run_cli: Callable[..., Any], command: dict[str, Any]
 ) -> None:
-    preview = {"id": "x1", "name": "what would go"}
+    preview = {"id": "x1", "name": "what would go", "changes": ["what would go"]}
     for path in (
         "/v1/vms/x",
         "/v1/vms/x/snapshots/x",
+        "/v1/vms/x/conversion",
         "/v1/images/x",
         "/v1/disks?filter=id~x",
         "/v1/membership/members/x/parting",

@@ -26,7 +26,13 @@ from tests.support.node_records import create_cluster, create_vm
 TABLES_LEFT_OUT = {
     "the node reports it again": {"vm_restart", "firewall_found", "replica_found", "announcement", "vm_uefi"},
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
-    "it concerns other nodes of the old cluster": {"vm_home", "vm_handover", "failback_vm", "former_node"},
+    "it concerns other nodes of the old cluster": {
+        "vm_home",
+        "vm_handover",
+        "failback_vm",
+        "former_node",
+        "clone_target",
+    },
     "an administrator of the new cluster has to allow it": {"api_access"},
     "its standby node is in the old cluster": {"restore_replication"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},

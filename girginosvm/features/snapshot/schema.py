@@ -89,4 +89,14 @@ CREATE TABLE snapshot_standby (
 """,
         level=3,
     ),
+    SchemaChange(
+        6,
+        """
+CREATE TABLE clone_target (
+  vm TEXT PRIMARY KEY, target TEXT NOT NULL, pool TEXT NOT NULL, starts INTEGER NOT NULL, operation TEXT NOT NULL,
+  generation INTEGER NOT NULL, migration TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=3,
+    ),
 )

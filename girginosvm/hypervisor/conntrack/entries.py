@@ -14,6 +14,8 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from girginosvm.hypervisor.net import marks
+
 _NETLINK_NETFILTER: Final = 12
 _UPDATE, _GET, _DELETE = 0x100, 0x101, 0x102  # types of messages
 _ERROR, _DONE = 2, 3
@@ -21,7 +23,7 @@ _REQUEST, _DUMP = 0x1, 0x300  # their flags
 _ORIGINAL, _REPLY, _MARK, _ZONE, _MARK_MASK = 1, 2, 8, 18, 21  # attributes of an entry
 _ADDRESSES, _PROTOCOL, _TUPLE_ZONE = 1, 2, 3  # of a direction
 _SOURCE4, _SOURCE6 = 1, 3
-_NUMBER: Final = 1  # of a protocol
+_NUMBER, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3  # of a protocol
 _NESTED: Final = 0x8000
 _HEADER: Final = struct.Struct("=IHHII")
 _ATTRIBUTE: Final = struct.Struct("=HH")
@@ -38,25 +40,39 @@ class Side(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """A tracked connection. ``key`` is the body of a request that names it."""
+    """A tracked connection. ``key`` is the body of a request that names it.
+
+    ``port`` is the one that the client has asked for, and ``server_port`` the one that answers."""
 
     client: Side
     server: Side
     is_tcp: bool
     key: bytes
+    port: int = 0
+    server_port: int = 0
 
 
 def find(prefixes: frozenset[bytes]) -> Iterator[Entry]:
     """Yield the entries with an end whose packed address is one of these, or begins with one of 8 bytes."""
+    for message in _dump(bytes(4)):
+        if any(own in prefixes or own[:8] in prefixes for own in _sources(message)):
+            yield _entry(message)
+
+
+def find_marked(bit: int) -> Iterator[Entry]:
+    """Yield the IPv4 entries whose mark has this bit. The kernel selects them."""
+    return map(_entry, _dump(bytes((socket.AF_INET, 0, 0, 0)) + _mark_attributes(bit)))
+
+
+def _dump(request: bytes) -> Iterator[bytes]:
     with _open() as link:
-        link.send(_message(_GET, _DUMP, bytes(4)))
+        link.send(_message(_GET, _DUMP, request))
         while True:
             for kind, message in _messages(link.recv(1 << 16)):
                 if kind in (_DONE, _ERROR):
                     _raise_error(message)
                     return
-                if any(own in prefixes or own[:8] in prefixes for own in _sources(message)):
-                    yield _entry(message)
+                yield message
 
 
 def delete(entries: Sequence[Entry]) -> None:
@@ -66,8 +82,12 @@ def delete(entries: Sequence[Entry]) -> None:
 
 def add_mark(entries: Sequence[Entry], bit: int) -> None:
     """Set a bit in the mark of those of these entries that still exist."""
-    change = _attribute(_MARK, bit.to_bytes(4)) + _attribute(_MARK_MASK, bit.to_bytes(4))
+    change = _mark_attributes(bit)
     _send([_message(_UPDATE, 0, entry.key + change) for entry in entries])
+
+
+def _mark_attributes(bit: int) -> bytes:
+    return _attribute(_MARK, bit.to_bytes(4)) + _attribute(_MARK_MASK, bit.to_bytes(4))
 
 
 def _open() -> socket.socket:
@@ -131,8 +151,21 @@ def _entry(message: bytes) -> Entry:
     fields = _attributes(message[_BODY:])
     original, reply, zone = _attributes(fields[_ORIGINAL]), _attributes(fields[_REPLY]), fields.get(_ZONE, b"")
     key = message[_HEADER.size : _BODY] + _attribute(_ORIGINAL | _NESTED, fields[_ORIGINAL])
-    is_tcp = _attributes(original[_PROTOCOL])[_NUMBER][0] == socket.IPPROTO_TCP
-    return Entry(_side(original, zone), _side(reply, zone), is_tcp, key + (zone and _attribute(_ZONE, zone)))
+    protocol, server, mark = (
+        _attributes(original[_PROTOCOL]),
+        _side(reply, zone),
+        int.from_bytes(fields.get(_MARK, b"")),
+    )
+    if mark & marks.FORWARDED:  # it is tracked in the zone of its client
+        server = Side(mark & marks.NUMBER_MASK, server.address)
+    return Entry(
+        client=_side(original, zone),
+        server=server,
+        is_tcp=protocol[_NUMBER][0] == socket.IPPROTO_TCP,
+        key=key + (zone and _attribute(_ZONE, zone)),
+        port=int.from_bytes(protocol.get(_DESTINATION_PORT, b"")),
+        server_port=int.from_bytes(_attributes(reply[_PROTOCOL]).get(_SOURCE_PORT, b"")),
+    )
 
 
 def _side(direction: dict[int, bytes], zone: bytes) -> Side:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.hypervisor.net import marks
+
 # A guest that kept any source port could take a port of its node, and get the packets for it as answers. This range
 # lies between the ports of libvirt and those of migrations.
 FIRST_PORT: Final = 17_000
@@ -16,6 +18,14 @@ def translation_rules(match: str) -> list[str]:
     """Return the rules, for a chain of type nat, that give these packets the address of the node."""
     ports = f"{FIRST_PORT}-{LAST_PORT}"
     return [*(f"{match} meta l4proto {name} masquerade to :{ports}" for name in ("tcp", "udp")), f"{match} masquerade"]
+
+
+def entering_rules(match: str) -> list[str]:
+    """Return the rules for the hook forward that let only answers and forwarded ports into a NAT network."""
+    return [
+        f"{match} ct mark & {marks.FORWARDED:#x} != 0 accept",
+        f"{match} ct state != {{ established, related }} drop",
+    ]
 
 
 def leaving_rules(match: str, family: str) -> list[str]:

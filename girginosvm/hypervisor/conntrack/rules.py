@@ -65,8 +65,8 @@ def _inet_chains(spec: TrackingSpec) -> str:
     translated = max(limit // _TRANSLATED_DIVISOR, 1)
     return (
         text
-        + _limit("opened", hook("prerouting", -90), own, "ether saddr", limit)
-        + _limit("translated", hook("postrouting", 110), f"{own} ct status snat", "ether saddr", translated)
+        + connection_limit("opened", hook("prerouting", -90), own, "ether saddr", limit)
+        + connection_limit("translated", hook("postrouting", 110), f"{own} ct status snat", "ether saddr", translated)
         + _incoming_limits(nics, limit * INCOMING_FACTOR)
     )
 
@@ -81,7 +81,7 @@ def _incoming_limits(nics: tuple[TrackedInterface, ...], limit: int) -> str:
         "bridged": ("ether daddr", [nic.mac for nic in nics]),
     }
     return "".join(
-        _limit(f"accepted_{name}", hook("forward", 30), f"{_NEW} {key} {one_of(values)}", key, limit)
+        connection_limit(f"accepted_{name}", hook("forward", 30), f"{_NEW} {key} {one_of(values)}", key, limit)
         for name, (key, values) in keys.items()
         if values
     )
@@ -103,8 +103,8 @@ def _native_chains(spec: TrackingSpec) -> str:
     opened, accepted = f'{_NEW} meta pkttype != host iifname "gvm*"', f'{_NEW} meta pkttype other oifname "gvm*"'
     return (  # both after the firewalls
         text
-        + _limit("opened", hook("prerouting", 110), opened, "iifname", limit)
-        + _limit("accepted", hook("postrouting", -190), accepted, "oifname", limit * INCOMING_FACTOR)
+        + connection_limit("opened", hook("prerouting", 110), opened, "iifname", limit)
+        + connection_limit("accepted", hook("postrouting", -190), accepted, "oifname", limit * INCOMING_FACTOR)
     )
 
 
@@ -117,7 +117,7 @@ def _flood_chain(nics: tuple[TrackedInterface, ...]) -> str:
     return chain("from_host", [hook("output", 0), rule]) if owners else ""
 
 
-def _limit(name: str, base: str, match: str, key: str, limit: int) -> str:
+def connection_limit(name: str, base: str, match: str, key: str, limit: int) -> str:
     """Return a set and a chain that drop the packets of ``match`` once their ``key`` has about ``limit`` connections.
 
     A set keeps its counters when the rules are written again. Each has its limit, so the name of the set has it too."""

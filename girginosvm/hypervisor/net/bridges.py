@@ -142,7 +142,7 @@ def nat_rules(spec: BridgeSpec) -> str:
     translation = [hook("postrouting", 100, "nat"), *by_protocol, f'{last} comment "gateway {spec.gateway}"']
     forwarding = [
         hook("forward", 0),
-        f"oifname {inside} iifname {outside} ct state != {{ established, related }} drop",
+        *masquerading.entering_rules(f"oifname {inside} iifname {outside}"),
         *masquerading.leaving_rules(f"iifname {inside} oifname {outside}", "ip"),
     ]
     chains = chain("postrouting", translation) + chain("forward", forwarding)

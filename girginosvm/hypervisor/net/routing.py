@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.network_types import NetworkSpec, RoutingSpec, TapSpec
+from girginosvm.core.host.network_types import PORT_FORWARDS, NetworkSpec, RoutingSpec, TapSpec
 from girginosvm.hypervisor.net import firewalld, marks, relay, taps
 from girginosvm.hypervisor.net import routing_entries as entries
 from girginosvm.hypervisor.net.borrowed_parameters import BorrowedParameters
@@ -17,6 +17,8 @@ from girginosvm.hypervisor.net.iproute import find_uplink, link_changes, run_bat
 from girginosvm.hypervisor.net.nftables import Tables
 from girginosvm.hypervisor.net.routing_entries import Entry
 from girginosvm.hypervisor.net.routing_links import Links, device_name, link_commands
+from girginosvm.hypervisor.port_forwarding.forwarder import PortForwarder
+from girginosvm.hypervisor.port_forwarding.tunnel import DEVICE, Tunnel
 
 _PROTOCOL: Final = str(marks.PROTOCOL)
 _STRICT: Final = 1  # values of rp_filter
@@ -29,6 +31,7 @@ class KernelRouting:
     def __init__(self, runtime_dir: Path) -> None:
         self._tables = Tables("girginosvm_routing")
         self._parameters = BorrowedParameters(runtime_dir / "network-parameters.json")
+        self._forwarder = PortForwarder()
         self._is_unused = False
 
     async def problem(self, spec: RoutingSpec) -> str:
@@ -47,7 +50,8 @@ class KernelRouting:
         relayed = [cidr for network in routed for cidr in network.cidrs] if spec.nodes else []
         uplink = await find_uplink(spec.uplink) if spec.networks else ""
         await firewalld.allow_forwarding(spec.forwarded, relayed, uplink)
-        if self._is_unused and not spec.networks:
+        is_unused = not (spec.networks or spec.forwarding.ports)
+        if self._is_unused and is_unused:
             return self._borrow_parameters(spec, [])
         self._is_unused = False
         next_hops = await _next_hops(spec)
@@ -56,18 +60,24 @@ class KernelRouting:
         definitions["inet"] += relay.chains(spec, uplink, devices)
         definitions["bridge"] += relay.bridge_chains(spec)
         await self._tables.ensure(definitions)
-        links = await _links()
-        problems = await _ensure_links(spec, links, uplink)
+        links, tunnel = await _links(), Tunnel(spec)
+        problems = await _ensure_links(spec, links, uplink, tunnel)
+        try:
+            await self._forwarder.apply(spec, tunnel, links)
+        except HostError as error:
+            problems[PORT_FORWARDS] = error.detail
         desired = {
             entry: network.bridge
             for network in spec.networks
             if network.bridge not in problems
             for entry in entries.entries_of(network, uplink, next_hops)
         }
+        if PORT_FORWARDS not in problems:
+            desired |= dict.fromkeys(tunnel.entries(), PORT_FORWARDS)
         if routed:
             desired |= dict.fromkeys(relay.entries(spec, devices), routed[0].bridge)
         problems = self._borrow_parameters(spec, devices) | await _ensure_entries(desired, links) | problems
-        self._is_unused = not spec.networks
+        self._is_unused = is_unused and not problems
         return problems
 
     async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
@@ -134,8 +144,8 @@ async def _links() -> Links:
     return {link["ifname"]: link for link in await show("-details", "address")}
 
 
-async def _ensure_links(spec: RoutingSpec, links: Links, uplink: str) -> dict[str, str]:
-    unused = links.keys() - {device_name(network) for network in spec.networks}
+async def _ensure_links(spec: RoutingSpec, links: Links, uplink: str, tunnel: Tunnel) -> dict[str, str]:
+    unused = links.keys() - {device_name(network) for network in spec.networks} - ({DEVICE} if tunnel.peers else set())
     commands = {
         f"link delete dev {name}": "" for name in unused if name.startswith((marks.VLAN_PREFIX, marks.VXLAN_PREFIX))
     }

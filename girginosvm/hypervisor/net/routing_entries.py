@@ -25,6 +25,7 @@ from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
 # The addresses for private networks (RFC 1918) and for those inside of providers (RFC 6598).
 _PRIVATE: Final = "{ 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16 }"
+_SKIP_FORWARDED: Final = f"ct mark & {marks.FORWARDED:#x} != 0 accept"  # the table of forwarded ports checks these
 
 
 class Entry(NamedTuple):
@@ -54,8 +55,10 @@ def neighbour(target: str, device: str, mac: str = "") -> Entry:
 
 
 def rule(table: str, *, version: int = 4) -> Entry:
-    """The rule that selects a table whose number is also its mark: for IPv4 that of a VPC, for IPv6 that of a relay."""
+    """The rule that selects a table whose number is also its mark: for IPv4 that of a VPC or of the way back of a
+    forwarded port, for IPv6 that of a relay."""
     mask, program = (marks.VPC_MASK, "ip") if version == 4 else (marks.RELAY_MASK, "ip -6")
+    mask |= int(table) & marks.RETURN
     return Entry(
         "rule", f"pref {marks.PROTOCOL} fwmark {table}/{mask} table {table} protocol {marks.PROTOCOL}", program
     )
@@ -145,31 +148,36 @@ def nftables_definitions(spec: RoutingSpec) -> dict[str, str]:
         elif network.kind == "nat":
             translation += masquerading.translation_rules(f"ip6 saddr {network.cidrs[0]} oifname != {bridge}")
             forwarding += masquerading.leaving_rules(leaving, "ip6")
-            forwarding.append(f"oifname {bridge} iifname != {bridge} ct state != {{ established, related }} drop")
+            forwarding += masquerading.entering_rules(f"oifname {bridge} iifname != {bridge}")
     nat = "".join(
         chain(name, lines) for name, lines in (("nat6", translation), ("nat6_forward", forwarding)) if lines[1:]
     )
     vpcs = [network for network in spec.networks if network.kind == "vpc"]
     if not vpcs:
-        return {"inet": nat, "arp": "", "bridge": ""}
+        tunnel_input = chain("input", [hook("input", -10), *_vxlan_rules(spec)])
+        return {"inet": nat + (tunnel_input if spec.forwarding.ports and spec.nodes else ""), "arp": "", "bridge": ""}
     inet, arp = _vpc_gateway_chains([network for network in vpcs if network.gateways])
     # Each node is the gateway of its own VMs only.
     bridge = chain("input", [hook("input", -300), f'iifname "{marks.VXLAN_PREFIX}*" drop'])
     return {"inet": nat + _vpc_isolation_chains(spec, vpcs) + inet, "arp": arp, "bridge": bridge}
 
 
+def _vxlan_rules(spec: RoutingSpec) -> list[str]:
+    family, vxlan = "ip6" if ":" in spec.address else "ip", f"udp dport {VXLAN_PORT}"
+    nodes = [node for node in spec.nodes if (":" in node) == (family == "ip6")]
+    accepted = [f"{vxlan} {family} saddr {one_of(nodes)} {family} daddr {spec.address} accept"] if nodes else []
+    return [*accepted, f"{vxlan} drop"]
+
+
 def _vpc_isolation_chains(spec: RoutingSpec, vpcs: list[NetworkSpec]) -> str:
     bridges = one_of(f'"{network.bridge}"' for network in vpcs)
     from_vpc = f"iifname {bridges}"
     inside = ", ".join(f'"{network.bridge}" . "{network.bridge}"' for network in vpcs)
-    family = "ip6" if ":" in spec.address else "ip"
-    nodes = [node for node in spec.nodes if (":" in node) == (family == "ip6")]
     to_host = [hook("input", -10), f"{from_vpc} ct status dnat icmp type echo-request accept", f"{from_vpc} drop"]
-    if nodes:
-        to_host.append(f"udp dport {VXLAN_PORT} {family} saddr {one_of(nodes)} {family} daddr {spec.address} accept")
     forwarding = [
         hook("forward", -10),
         f"iifname . oifname {{ {inside} }} accept",  # br_netfilter shows bridged packets here
+        _SKIP_FORWARDED,
         f"{from_vpc} meta mark & {marks.VPC:#x} == 0 drop",
         f"{from_vpc} ct state invalid drop",  # it would leave with its private address
         f"{from_vpc} ip daddr 169.254.0.0/16 drop",
@@ -177,7 +185,7 @@ def _vpc_isolation_chains(spec: RoutingSpec, vpcs: list[NetworkSpec]) -> str:
     ]
     # With br_netfilter, the rule of a NAT network with the same addresses would apply to bridged packets.
     no_nat = chain("inside", [hook("postrouting", 90, "nat"), f"oifname {bridges} snat ip to ip saddr"])
-    return no_nat + chain("input", [*to_host, f"udp dport {VXLAN_PORT} drop"]) + chain("forward", forwarding)
+    return no_nat + chain("input", [*to_host, *_vxlan_rules(spec)]) + chain("forward", forwarding)
 
 
 def _restriction_rules(spec: RoutingSpec, vpcs: list[NetworkSpec]) -> list[str]:
@@ -206,7 +214,12 @@ def _vpc_gateway_chains(vpcs: list[NetworkSpec]) -> tuple[str, str]:
     restore = f"{is_vpc} meta mark set ct mark"
     chains = {
         "zones": [hook("prerouting", -300), f"{to_gateway} ct original zone set {by_bridge(0)}"],
-        "marks": [hook("prerouting", -150), f"{to_gateway} ct mark set {by_bridge(marks.VPC)}", restore],
+        "marks": [
+            hook("prerouting", -150),
+            _SKIP_FORWARDED,
+            f"{to_gateway} ct mark set {by_bridge(marks.VPC)}",
+            restore,
+        ],
         "replies": [hook("output", -150, "route"), restore],
         "pings": [hook("prerouting", -100, "nat"), f"iifname . ip daddr {{ {gateways} }} dnat ip to {LINK_GATEWAY}"],
         "outside": [hook("postrouting", 100, "nat"), *masquerading.translation_rules(is_vpc)],

@@ -56,8 +56,9 @@ class ManualCluster:
         }
         self._start_node = stack.enter_context(node_cluster.run_nodes(folder))
         self._folder = folder
+        self._new_hosts = {f"node-{letter}": self._start(f"node-{letter}") for letter in "abcd"}  # to save time later
         self._nodes: dict[str, Node] = {}
-        self._first = self._start("node-a")
+        self._first = self._take_host("node-a")
         install_bundle(publisher.bundle(__version__), self._first.root / "var/lib/girginosvm")
         publisher.bundle("99.0.0")
         publisher.write_list()
@@ -76,7 +77,10 @@ class ManualCluster:
     def _start(self, name: str) -> Node:
         (home := self._folder / name / "var/lib/girginosvm").mkdir(parents=True)
         (home / "fake-host.json").write_text('{"facts": {"acceleration": "kvm"}}')  # or `doctor` would warn
-        self._nodes[name] = self._start_node(name, again=True, **self._settings).ready()
+        return self._start_node(name, again=True, **self._settings)
+
+    def _take_host(self, name: str) -> Node:
+        self._nodes[name] = self._new_hosts.pop(name).ready()
         return self._nodes[name]
 
     def choose_vm(self, name: str) -> None:
@@ -85,7 +89,7 @@ class ManualCluster:
         self.shell.placeholders |= dict.fromkeys(("<vm-id>", "<id>", "<resource>"), vm)
 
     def add_node(self, name: str) -> None:
-        node_cluster.join(self._start(name), self._first, name)
+        node_cluster.join(self._take_host(name), self._first, name)
         reported = (
             "SELECT 1 FROM node JOIN node_processor p ON p.node = node.id JOIN node_capability c ON c.node = node.id "
             f"JOIN pool_found f ON f.node = node.id WHERE name = '{name}'"
@@ -94,7 +98,7 @@ class ManualCluster:
 
     def go_to_new_host(self, name: str) -> None:
         """Continue on a host that is in no cluster, with a join token."""
-        self.shell.root = self._start(name).root
+        self.shell.root = self._take_host(name).root
         self.shell.placeholders["ops-xxxxxxxx"] = node_cluster.create_join_token(self._first)
 
     def go_to(self, name: str) -> None:

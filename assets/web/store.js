@@ -18,6 +18,7 @@ const LISTS = {
   pools: ["/v1/pools"],
   leases: ["/v1/leases"],
   reservations: ["/v1/reservations"],
+  forwards: ["/v1/port-forwards"],
   pins: ["/v1/arpguard"],
   groups: ["/v1/security-groups"],
   disks: ["/v1/disks"],
@@ -53,12 +54,12 @@ const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState"];
 const UNPAGED = ["numa", "modules"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
-  vm: ["vms", "nodes", "pools", "replicas", "protections", "numa", "backups", "backupStatus", "restored"],
+  vm: ["vms", "nodes", "pools", "replicas", "protections", "numa", "backups", "backupStatus", "restored", "forwards"],
   vm_found: ["vms", "protections"],
   vm_migration: ["protections", "numa"],
   vm_foreign: ["vms"],
   vm_disk: ["vms", "pools"],
-  vm_nic: ["vms"],
+  vm_nic: ["vms", "forwards"],
   vm_restart: ["vms"],
   vm_suspension: ["vms"],
   customer: ["vms"],
@@ -93,6 +94,7 @@ const LISTS_BY_TABLE = {
   lease: ["networks", "leases"],
   lease6: ["leases"],
   reservation: ["networks", "reservations"],
+  port_forward: ["forwards"],
   pin: ["pins"],
   pin_violation: ["pins"],
   security_group: ["groups"],

@@ -66,6 +66,7 @@ FEATURES: Final = (
     "tenant",
     "offer",
     "reverse_dns",
+    "port_forward",
     "module",
     "dcim",
     "inventory",

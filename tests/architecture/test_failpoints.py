@@ -15,6 +15,7 @@ DRIVER_FILES = (
     "hypervisor/libvirt/",
     "hypervisor/backup/",
     "hypervisor/conntrack/",
+    "hypervisor/port_forwarding/",
     "hypervisor/disks/",
     "hypervisor/drbd/",
     "hypervisor/fake/",

@@ -19,6 +19,8 @@ from girginosvm.core.parsing.units import MIB
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
 from tests.drivers.replica_hosts import DISK_BYTES, FakeReplicaHosts, ReplicaHosts
 from tests.support.lab.kernel_host import KernelHosts
+from tests.support.manual.lines import lines_for
+from tests.support.node_processes import REPO
 
 
 @pytest.fixture(scope="module", params=["fake", pytest.param("drbd", marks=pytest.mark.lab)])
@@ -88,6 +90,12 @@ async def code_of(action: object) -> str:
 
 async def test_hosts_can_replicate(hosts: ReplicaHosts) -> None:
     assert await hosts.first.replicas.problem() == ""
+    if isinstance(hosts, DrbdReplicaHosts):  # the manual's line finds the resource through the file of the package
+        machine, (line,) = hosts.first.machine, lines_for("drbd")
+        machine.run("tee", "/etc/drbd.d/girginosvm.res", stdin=(REPO / "packaging/rpm/girginosvm.res").read_text())
+        async with equal_copies(hosts) as (spec, _):
+            status = machine.run("sh", "-c", line).stdout
+            assert (spec.vm in status, "peer-disk:UpToDate" in status) == (True, True), status
 
 
 async def test_new_copies_need_no_first_sync_and_change_roles(hosts: ReplicaHosts) -> None:

@@ -538,6 +538,11 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE port_forward (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, protocol TEXT NOT NULL, port INTEGER NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, vm_port INTEGER NOT NULL, UNIQUE (port, protocol)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX port_forward_nic ON port_forward (vm, nic);
 CREATE TABLE portal (
   one INTEGER PRIMARY KEY CHECK (one = 1), public_url TEXT NOT NULL, name TEXT NOT NULL, colour TEXT NOT NULL,
   support TEXT NOT NULL, trusted_proxies TEXT NOT NULL, logo TEXT NOT NULL
@@ -1272,6 +1277,9 @@ CREATE TABLE vm_migration_disk (
   vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
   PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER port_forward_nic_deleted AFTER DELETE ON vm_nic BEGIN
+  DELETE FROM port_forward WHERE vm = old.vm AND nic = old.n;
+END;
 CREATE TABLE vm_nic (
   vm TEXT NOT NULL, n INTEGER NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, address TEXT NOT NULL,
   tap TEXT NOT NULL, bridge TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, n)

@@ -11,6 +11,7 @@ import pytest
 from tests.integration.test_installer import KEPT, NO_VM, Host
 from tests.support.lab import installable
 from tests.support.lab.namespaces import wait_until
+from tests.support.manual.lines import lines_for
 
 pytestmark = pytest.mark.host
 
@@ -25,7 +26,7 @@ FULL: Final = "cannot write data to file '/etc/libvirt/qemu/web.xml.new': No spa
 
 @pytest.fixture(scope="module")
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    """The tests run in their order: the first needs clean logs. The timer is stopped, so that it repairs nothing."""
+    """The tests run in their order: the first two need clean logs. The timer is stopped, and repairs nothing."""
     folder = tmp_path_factory.mktemp("release")
     package = installable.build_package(folder)
     dependencies = installable.build_distribution(folder / "distribution", package).parent
@@ -64,6 +65,13 @@ def doctor(host: Host) -> str:
 
 def property_of(host: Host, unit: str, name: str) -> str:
     return host.run("systemctl", "show", "-P", name, unit).stdout.strip()
+
+
+def test_lines_of_the_manual_succeed_in_their_order(host: Host) -> None:
+    wait_until(lambda: check(host)[1] != "unchecked", 60, "the node to report its release")
+    for line in lines_for("systemd"):
+        code, output = shell(host, line)
+        assert code == 0, f"{line}\n{output}"
 
 
 def test_causes_are_found_in_the_journal_without_the_services(host: Host) -> None:

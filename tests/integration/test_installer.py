@@ -19,6 +19,7 @@ from girginosvm.daemon.installation.installer import failure_reason
 from tests.support.lab import installable, machine
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.systemd_host import SystemdHost
+from tests.support.manual.lines import lines_for
 from tests.support.node_processes import REPO
 
 pytestmark = pytest.mark.host
@@ -29,14 +30,6 @@ NO_VM: Final = "--skip-host-test"
 # Without /dev/kvm the VM of the installer's test is emulated at once, also where that device exists but is useless.
 PREPARE: Final = f"""{installable.PREPARE}
 rm -f dev/kvm
-"""
-COMMAND_OF_MANUAL: Final = """
-curl -fsSL file:///root/install.sh -o /tmp/i.sh && \\
-  GIRGINOSVM_CENTER_PUBLIC_URL=https://center.yourdomain.com:1997 \\
-  bash /tmp/i.sh --mode=center \\
-    --admin-email='admin@yourdomain.com' \\
-    --admin-password='ChangeMe-StrongPass!' \\
-    --non-interactive
 """
 
 
@@ -388,7 +381,8 @@ def test_full_disk_changes_nothing_and_repositories_are_used(releases: tuple[Rel
         assert "not installed" in host.installed()
 
         host.run("umount", "/usr/libexec")
-        host.run("bash", "-c", COMMAND_OF_MANUAL, timeout=300)
+        (line,) = lines_for("installer")
+        host.run("bash", "-c", line.replace("https://update.girginos.net", "file:///root"), timeout=300)
         assert [center["public_url"] for center in host.read("center", "status")] == [
             "https://center.yourdomain.com:1997"
         ]

@@ -206,6 +206,7 @@ def sample_rows(vm_count: int, node_count: int = 3) -> dict[str, dict[str, Any]]
         "alerts": [],
         "numa-nodes": [],
         "reservations": [],
+        "port-forwards": [],
         "arpguard": [],
         "security-groups": [],
         "leases": [

@@ -86,12 +86,12 @@ class Namespace:
         self.call(opened.bind, (device, protocol))
         return opened
 
-    def connect(self, server, address, port, *, source_port=0, seconds=20):
+    def connect(self, server, address, port, *, source_port=0, server_port=0, seconds=20):
         """Open a TCP connection. Returns both ends, or None if there is no answer in time."""
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         with server.socket(family) as listener:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.bind(("", port))
+            listener.bind(("", server_port or port))
             listener.listen()
             client = self.socket(family)
             client.bind(("", source_port))

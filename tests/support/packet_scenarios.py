@@ -9,7 +9,7 @@ import sys
 import traceback
 from contextlib import ExitStack
 
-from tests.support import connection_scenarios, isolation_scenarios
+from tests.support import connection_scenarios, forwarding_scenarios, isolation_scenarios
 from tests.support.network_lab import NetworkLab
 
 _ISOLATION = (
@@ -31,6 +31,7 @@ _ISOLATION = (
 SCENARIOS = {
     scenario: 2 if scenario in isolation_scenarios.WITH_TWO_NODES else 1 for scenario in _ISOLATION
 } | connection_scenarios.SCENARIOS
+SCENARIOS[forwarding_scenarios.forwarded_ports_reach_their_guests_only] = 2
 
 
 def run(scenario, *, has_services):

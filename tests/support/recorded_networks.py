@@ -24,6 +24,7 @@ from girginosvm.features.vm.commands import DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm
+from tests.support.recorded_port_forwards import record_port_forwards
 
 MAC = "02:00:00:00:00:01"
 
@@ -60,3 +61,4 @@ def record_hosting_networks(log: LogRecorder) -> None:
     log.report_vm(vm, "gone", observed_generation=2)
     log.run(RemoveGroup(group=group))
     log.run(RemoveNetwork(network=network))
+    record_port_forwards(log)

@@ -42,6 +42,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "module list": ("name", "state", "expires", "nodes", "problem", "description"),
     "module audit": ("at", "text", "actor", "why"),
     "offer list": ("kind", "name", "customer"),
+    "net forward list": ("name", "vm", "project", "network", "address", "vm_port", "state"),
     "rdns list": ("address", "name", "vm", "project"),
     "arpguard status": ("bridge", "ip", "macs", "blocked"),
     "auth provider list": ("name", "kind", "server", "users", "map"),

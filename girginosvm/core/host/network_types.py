@@ -11,6 +11,7 @@ GATEWAY_MAC: Final = "02:67:76:00:00:01"
 LINK_GATEWAY: Final = "169.254.0.1"  # for addresses without a network
 LINK_GATEWAY6: Final = "fe80::1"
 VXLAN_PORT: Final = 4789
+PORT_FORWARDS: Final = "port forwards"  # stands for them among the problems by bridge
 
 Direction = Literal["in", "out"]
 Verdict = Literal["accept", "drop"]
@@ -90,6 +91,29 @@ class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
     is_restricted: bool = False
 
 
+class ForwardedPort(msgspec.Struct, frozen=True, kw_only=True):
+    """A port of all nodes that leads to ``vm_port`` at ``address``, in the network with the number ``network``.
+    ``node``: address of the VM's node; empty: this one."""
+
+    protocol: str
+    port: int
+    address: str
+    vm_port: int
+    node: str
+    bridge: str
+    cidr: str
+    network: int
+
+
+class ForwardingSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """The forwarded ports of the cluster, the bridges of this node's NAT networks, and all IPv4 addresses of nodes."""
+
+    ports: tuple[ForwardedPort, ...] = ()
+    nat_bridges: tuple[str, ...] = ()
+    node_addresses: tuple[str, ...] = ()
+    max_connections: int = 0
+
+
 class RoutingSpec(msgspec.Struct, frozen=True):
     """All such networks. ``address`` is this node's, ``nodes`` has those of the others. An empty ``uplink`` means the
     device of the default route. ``forwarded``: all bridges whose packets the host routes.
@@ -104,6 +128,7 @@ class RoutingSpec(msgspec.Struct, frozen=True):
     forwarded: tuple[str, ...] = ()
     closed_addresses: tuple[str, ...] = ()
     open_ports: tuple[int, ...] = ()
+    forwarding: ForwardingSpec = ForwardingSpec()
 
 
 class TapSpec(msgspec.Struct, frozen=True):

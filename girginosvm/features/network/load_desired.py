@@ -6,14 +6,23 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.network_types import BridgeSpec, Endpoint, ManagementEndpoints, RoutingSpec, TapSpec
+from girginosvm.core.host.network_types import (
+    BridgeSpec,
+    Endpoint,
+    ForwardedPort,
+    ForwardingSpec,
+    ManagementEndpoints,
+    RoutingSpec,
+    TapSpec,
+)
+from girginosvm.core.host.networks import parse_network
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.context import NodeContext
 from girginosvm.features.customer.service import customer_of_project
 from girginosvm.features.network.definition import bridge_spec, network_spec
 from girginosvm.features.network.ipv6 import guest_address
 from girginosvm.features.network.node_addresses import all_node_addresses, member_endpoints
-from girginosvm.features.network.records import Interface, Network, all_networks, interfaces
+from girginosvm.features.network.records import IS_BEHIND_NAT, Interface, Network, all_networks, interfaces
 from girginosvm.state.reader import Reader
 
 # From this feature level on, nodes report all their addresses, so that ports can be closed for other ones.
@@ -22,6 +31,10 @@ _ALL_ADDRESSES_LEVEL = 3
 _PROBLEM_REPORTS_LEVEL: Final = 2
 # From this feature level on, projects can belong to customers.
 _CUSTOMERS_LEVEL: Final = 3
+_FORWARDED_PORTS: Final = f"""
+SELECT protocol, port, vm_port, vm_nic.address, vm.node, network.bridge, network.cidr, network.number AS network
+FROM port_forward f JOIN vm ON vm.id = f.vm JOIN vm_nic ON vm_nic.vm = f.vm AND n = f.nic
+JOIN network ON network.id = vm_nic.network WHERE {IS_BEHIND_NAT} ORDER BY port, protocol"""
 
 
 class DesiredNetworks(msgspec.Struct, frozen=True):
@@ -68,6 +81,7 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
     ]
     forwarded = tuple(network.bridge for network in networks if network.kind != "bridge")
     routing = msgspec.structs.replace(empty_routing(reader, context), networks=tuple(specs), forwarded=forwarded)
+    routing = msgspec.structs.replace(routing, forwarding=_forwarding(reader, context, networks, addresses))
     if any(spec.is_restricted for spec in specs):
         management, _ = load_management(reader, context)  # its rules decide which guests reach the API
         ports = (*management.api_ports, context.settings.portal_port)
@@ -82,6 +96,23 @@ def empty_routing(reader: Reader, context: NodeContext) -> RoutingSpec:
     addresses = _node_addresses(reader)
     own = addresses.pop(context.node, "")
     return RoutingSpec((), context.settings.uplink, own, tuple(addresses.values()))
+
+
+def _forwarding(reader: Reader, context: NodeContext, networks: list[Network], nodes: dict[str, str]) -> ForwardingSpec:
+    """Return the ports of all VMs. ``nodes`` has the address of each node by its ID, and an empty one for this node."""
+    if not reader.value("SELECT 1 FROM port_forward ORDER BY id LIMIT 1"):
+        return ForwardingSpec()
+    rows = [
+        row | {"node": nodes[row["node"]], "cidr": str(parse_network(row["cidr"]))}
+        for row in reader.all(_FORWARDED_PORTS)
+        if row["node"] in nodes
+    ]
+    return ForwardingSpec(
+        ports=msgspec.convert(rows, tuple[ForwardedPort, ...]),
+        nat_bridges=tuple(network.bridge for network in networks if network.kind == "nat"),
+        node_addresses=tuple(address for address in all_node_addresses(reader) if ":" not in address),
+        max_connections=context.settings.max_connections,
+    )
 
 
 def _is_vpc_of_customer(reader: Reader, network: Network) -> bool:

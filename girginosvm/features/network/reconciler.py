@@ -10,7 +10,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
-from girginosvm.core.host.network_types import ObservedBridge, TapSpec
+from girginosvm.core.host.network_types import PORT_FORWARDS, ObservedBridge, TapSpec
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network import plan as plans
 from girginosvm.features.network.commands import ReportNetwork
@@ -39,6 +39,7 @@ class NetworkReconciler:
         "center",
         "replication_address",
         "api_access",
+        "port_forward",
         "project",
     )
     resync_s = 15.0
@@ -64,6 +65,8 @@ class NetworkReconciler:
         problems = await self._ensure_bridges(desired)
         networks = tuple(network for network in desired.routing.networks if network.bridge not in problems)
         problems |= await self._context.host.routing.apply(msgspec.structs.replace(desired.routing, networks=networks))
+        if PORT_FORWARDS in problems:
+            queue.item_errors[PORT_FORWARDS] = f"{PORT_FORWARDS}: {problems[PORT_FORWARDS]}"
         are_taps_right = await self._repair_taps(desired.taps)
         await self._report_problems(desired, problems, queue)
         self._reached = desired if are_taps_right and not (problems or queue.item_errors) else None

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database, Record, to_record
+
+# The SQL condition for an interface whose packets leave through the NAT of its node.
+IS_BEHIND_NAT: Final = "network.kind IN ('vpc', 'nat') AND network.gateway <> '' AND vm_nic.address <> ''"
 
 
 class AddressSpace(Record, frozen=True, kw_only=True):

@@ -14,6 +14,7 @@ import { removeNetwork } from "../delete_dialogs.js";
 import { arpGuardSection } from "./arp_guard.js";
 import { addressSections } from "./network_addresses.js";
 import { networkTabs } from "./network_tabs.js";
+import { networkForwardsSection } from "./port_forwards.js";
 
 const kindText = (net) => (net.vlan ? `VLAN ${net.vlan}` : t(`kind.${net.kind}`));
 const subnetText = ({ addresses = [], cidr, cidr6 }) =>
@@ -45,6 +46,7 @@ function networkDetails(net) {
       fact(t("fact.id"), h("span", { class: "mono" }, net.id)),
     ),
     arpGuardSection(net),
+    networkForwardsSection(net),
     addressSections(net),
   ];
 }
@@ -92,7 +94,7 @@ export const networksPage = (rest) =>
       ],
     },
     detail: {
-      alsoWatch: ["leases", "reservations", "pins"],
+      alsoWatch: ["leases", "reservations", "pins", "forwards"],
       subtitle: (net) => [kindText(net), subnetText(net)].filter(Boolean).join(" · "),
       actions: (net, visit) => [
         isAllowed("vm.create") &&

@@ -19,6 +19,7 @@ import { NEWEST_ROWS, rowsOf, stream } from "../../store.js";
 import { failoverSection } from "../ha/vm_failover.js";
 import { guestProbeSection } from "../ha/vm_guest_probe.js";
 import { replicaSection, takeoverLink } from "../ha/vm_replicas.js";
+import { vmForwardsSection } from "../network/port_forwards.js";
 import { modelText } from "../node/processors.js";
 import { limitsText, sizeText } from "./plans.js";
 import { migrationOf } from "./vm_actions.js";
@@ -297,6 +298,7 @@ export function networkTab(vm, details) {
   return [
     ...interfaces,
     vm.adopted ? adoptedNote() : buttons.length > 0 && h("div", { class: "btns" }, buttons),
+    vmForwardsSection(vm, details.nics),
     vm.state === "running" && details.nics.some((nic) => nic.network) && announceButton(vm),
   ];
 }

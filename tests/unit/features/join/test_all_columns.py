@@ -51,8 +51,9 @@ COLUMNS_THAT_DIFFER = {
     "the count of resets begins again": {"guest_probe.counted_from_ms"},
     "users and tokens stay in the archive": {"schedule.created_by"},
 }
-# Their rows need a second node, dedicated cores or work in progress. Other tests bring them along.
+# Their rows need a second node, NAT, dedicated cores or work in progress. Other tests bring them along.
 COMPARED_ELSEWHERE = {
+    "port_forward",
     "vm_pinning",
     "vm_suspension",
     "vm_task",

@@ -12,6 +12,9 @@ from girginosvm.state.versions import since
 # Of one interface. One rule of its filter names all its IPv6 addresses, and the kernel limits the size of a rule.
 MAX_SECONDARY_ADDRESSES: Final = 32
 
+# The SQL condition for an interface whose packets leave through the NAT of its node.
+IS_BEHIND_NAT: Final = "network.kind IN ('vpc', 'nat') AND network.gateway <> '' AND vm_nic.address <> ''"
+
 
 class AddressSpace(Record, frozen=True, kw_only=True):
     """The part of a network that can collide with another one. ``cidr`` is empty if it assigns no IPv4 addresses."""

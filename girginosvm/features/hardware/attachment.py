@@ -116,7 +116,7 @@ class AttachDisk(Command, frozen=True, kw_only=True):
         _require_usable(tx, row, retained)
         if not self.other_customer:
             _require_same_customer(tx, row, retained)
-        number, pool = disks.free_number(tx, row), disks.pool_for_new_disk(tx, row, self.pool or retained.pool)
+        number, pool = disks.free_number(tx, row), storage.get_pool(tx, self.pool or retained.pool)
         held = (retained.path,)
         if replicas.uses_replicas(tx, row.id):
             backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=retained.size_bytes)

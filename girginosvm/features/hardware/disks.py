@@ -82,14 +82,6 @@ def free_number(tx: Tx, row: Vm) -> int:
     return number
 
 
-def pool_for_new_disk(tx: Tx, row: Vm, pool_id: str) -> Pool:
-    """Return a pool. Raises an error if the VM cannot have a disk there."""
-    pool = storage.get_pool(tx, pool_id)
-    if default_format(pool.path) != "qcow2":
-        require_no_snapshots(tx, row, phrase("have a disk added on LVM"))
-    return pool
-
-
 def insert_empty_disk(tx: Tx, row: Vm, number: int, pool: Pool, size_bytes: int) -> None:
     """Book a further disk, whose volume a task has to create."""
     require_space(tx, row.node, pool.id, size_bytes)
@@ -150,7 +142,7 @@ class AddDisk(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm_for_change(tx, self.vm)
-        number, pool = free_number(tx, row), pool_for_new_disk(tx, row, self.pool or disks_of(tx, self.vm)[0].pool)
+        number, pool = free_number(tx, row), storage.get_pool(tx, self.pool or disks_of(tx, self.vm)[0].pool)
         if replicas.uses_replicas(tx, self.vm):
             backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=self.size_gb * GIB)
             return tasks.start_task(tx, row, AddReplicatedDisk(number=number, backing=backing))

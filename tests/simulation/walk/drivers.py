@@ -68,10 +68,6 @@ class Volumes(FakeVolumes):
         self._state.section("contents")[spec.path] = self._host.read_backing(spec.origin)
         return size_bytes
 
-    def __init__(self, host):
-        super().__init__(host.state)
-        self._host = host
-
     def _copy_content(self, source, target):
         try:
             if None in (self._host.read(source), self._host.read(target)):
